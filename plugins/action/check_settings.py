@@ -14,7 +14,6 @@ import importlib.metadata
 import importlib.util
 import itertools
 import json
-import math
 import re
 import sys
 from collections.abc import Generator, Iterator, Mapping, Sequence
@@ -29,17 +28,33 @@ from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 from ansible.plugins.action import ActionBase
 from ansible.template import trust_as_template
 from ansible.utils.vars import load_extra_vars
-from ansible_collections.celery_platform.stack.plugins.plugin_utils import startup
+from ansible_collections.celery_platform.stack.plugins.plugin_utils import foreign_variables, startup
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.application_variables import of_applications
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import command
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories import idle_settings, inventory_layout
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.deployment import SECTIONS
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model_inputs import REFERENCE, TaskInputs
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import ROLES, ROOT, shown
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.queues import is_single_queue
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.role_variables import with_role_variables
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.rules import expanded
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import run_lock
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.setting_types import (  # noqa: F401 Some are only released names.
+    COMMA_SEPARATED,
+    CONTROL,
+    MAY_HOLD_CONTROL,
+    NEVER_CONVERTED,
+    NEVER_TEXT,
+    NOT_OF_TYPE,
+    NULLABLE,
+    OF_APPLICATION,
+    SECRET_NAME,
+    SWITCHES,
+    holds_control,
+    in_words,
+    switch_for_number,
+    text_for_collection,
+    type_problems,
+)
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import (
     PREFIX,
     aliased,
@@ -60,8 +75,6 @@ RUNTIME_PACKAGE = ROOT / "runtime" / "src" / "celery_platform"
 MIN_SECRET_LENGTH = 24
 #: Words that mark a secret as an example that was never replaced.
 EXAMPLE_WORDS = ("changeme", "change_me", "change-me", "password", "example", "secret", "default", "replace")
-#: A variable or key with such a name holds a secret of ours.
-SECRET_NAME = re.compile(r"(^|_)(password|requirepass|passphrase|cookie)$")
 #: Variables with secrets that others have chosen, such as a provider, and that are as long as they are. Those of our own brokers are
 #: judged by the names that they have there.
 OF_OTHERS = {
@@ -78,24 +91,6 @@ OF_OTHERS = {
     # Where a directory is asked who may log in (auth_ldap.dn_lookup_bind.password).
     "rabbitmq_settings",
 }
-#: The application's own, which have rules of their own, and may hold anything.
-OF_APPLICATION = {
-    "celery_app_build_environment",
-    "celery_app_config_files",
-    "celery_app_credentials",
-    "celery_app_environment",
-    "celery_app_secret_environment",
-    "celery_producer_secret_environment",
-}
-#: No configuration file holds these as they are: control characters, and Unicode's separators of lines and paragraphs.
-CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
-#: Settings that may hold some: what becomes a file of its own, is rendered as JSON, is a line of another language, or has a rule.
-MAY_HOLD_CONTROL = OF_APPLICATION | {
-    "celery_app_deploy_commands",
-    "celery_app_rollback_commands",
-    "celery_flower_options",
-    "firewall_extra_rules",
-}
 #: Free MiB with which a deployed service can still be reconfigured. The run may be the remedy for its full disk.
 REPAIR_SPACE_MB = 32
 #: Variables of version 0.1.0 that are still accepted, each with the advice of its warning.
@@ -111,16 +106,6 @@ WATCHING = {"celery_flower", "monitoring"}
 RUNNING = {"celery_worker", "celery_beat", "celery_producer"}
 #: Names of hosts, which become labels, file names and parts of patterns.
 HOST_NAME = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9])?")
-#: Types that no role takes as text, which `false` would be: in words, and as an INI inventory has them.
-NEVER_TEXT = {"bool": ("true or false", "True"), "list": ("a list", '["a"]'), "dict": ("a mapping", '{"a": "b"}')}
-#: What Ansible's argument specs would convert, but roles use as it is.
-NEVER_CONVERTED = {"list": bool | int | float, "str": Mapping | list | tuple, "path": Mapping | list | tuple}
-#: What is set on the command line, where `-e name=true` is text. Roles read them as `name | bool`.
-SWITCHES = {"pki_next_ca", "pki_replace", "rabbitmq_upgrade", "site_disposable_controller", "site_reuse_secrets", "migrate_sure"}
-#: Lists that are only passed to modules, which split text at commas.
-COMMA_SEPARATED = {"migrate_units", "migrate_ignore_units", "migrate_queues", "migrate_ignore_queues"}
-#: Variables for which null means the empty string.
-NULLABLE = re.compile(r"migrate_(result_backend|\w+_password|\w*key_prefix)")
 #: Stands for a value that cannot be told yet.
 UNKNOWN = object()
 #: Prefixes under which an unknown name is more likely a mistake than the team's own variable.
@@ -168,33 +153,6 @@ def model_layer(layer: str) -> dict[str, tuple[str, str]]:
     return {name: (trust_as_template(f"{{{{ __{found[1]}.{name} }}}}"), variable) for name, variable in origins.items()}
 
 
-#: What a value is not, by the type that Ansible's argument specs could not convert it to.
-NOT_OF_TYPE = {
-    "int": "not an integer",
-    "float": "not a number",
-    "bool": "not true or false",
-    "list": "not a list",
-    "dict": "not a mapping",
-    "str": "not a string",
-    "path": "not a path",
-}
-
-
-def in_words(message: str) -> tuple[str, str]:
-    """Return what an error message of Ansible's argument specs says of the variable that it is about, and what is allowed or ''."""
-    deep = " found in" in message
-    if wrong := re.search(r"(?:argument|option) '(\w+)'.* is of type .* unable to convert to (\w+)", message):
-        kind = NOT_OF_TYPE.get(wrong[2], f"not a valid {wrong[2]}")
-        return (f"has {wrong[1]}, which is {kind}" if deep else f"is {kind}"), ""
-    if wrong := re.match(r"value of (\w+) must be one (?:or more )?of: (.*?)[,.] [gG]ot(?: no match for)?: (.*?)( found in|$)", message):
-        return (f"has {wrong[1]} {wrong[3]}" if deep else f"is {wrong[3]}"), f"one of {wrong[2]}"
-    if wrong := re.match(r"missing required arguments: (.*?)( found in|$)", message):
-        return f"has an entry without {wrong[1]}", ""
-    if wrong := re.match(r"([\w.]+?)\.([\w, .]+)\. Supported parameters include: (.*?)\.?$", message):
-        return f"has {wrong[2].replace(f'{wrong[1]}.', '')}, which is unknown", f"{wrong[3]}"
-    return f"is invalid: {message}", ""
-
-
 def secret_problem(value: Any, ours: bool = True) -> str:
     """Say what is wrong with a secret's value, without showing it; '' if nothing is. `ours` are those that `make secrets` could write."""
     if value is None or value == "":
@@ -227,15 +185,6 @@ def secrets_in(name: str, value: Any) -> Iterator[tuple[str, Any]]:
             yield from secrets_in(f"{name}[{label}]", item)
 
 
-def holds_control(name: str, value: Any) -> bool:
-    """Tell whether a variable or key, or what lies in it, holds a control character; secrets aside, which are judged one by one."""
-    if isinstance(value, Mapping):
-        return any(CONTROL.search(str(key)) or holds_control(str(key), item) for key, item in value.items())
-    if isinstance(value, list | tuple):
-        return any(holds_control(name, item) for item in value)
-    return isinstance(value, str) and not SECRET_NAME.search(name) and bool(CONTROL.search(value))
-
-
 def defining_file(variable: str, inventories: Sequence[Path], host: str, groups: Sequence[str] = ()) -> str:
     """Return the file that sets a variable for a host, or the one where it would be looked for: in the first of the inventories.
 
@@ -256,41 +205,6 @@ def defining_file(variable: str, inventories: Sequence[Path], host: str, groups:
             return shown(file)
     name = "vault.yml" if variable.startswith("vault_") or SECRET_NAME.search(variable) else "main.yml"
     return shown(folders[0] / "group_vars" / "all" / name)
-
-
-def switch_for_number(name: str, option: Mapping[str, Any], value: Any) -> str:
-    """Return the name of a number that is true or false, in a variable or what lies in it; '' if none is.
-
-    Argument specs take them for 1 and 0, but roles write them as they are: `port True`.
-    """
-    if isinstance(value, bool) and option.get("type") in ("int", "float"):
-        return name
-    found = []
-    for item in value if isinstance(value, list) else [value]:
-        if isinstance(item, Mapping):
-            found += [switch_for_number(key, known, item.get(key)) for key, known in option.get("options", {}).items()]
-        elif isinstance(value, list):
-            found.append(switch_for_number("an entry", {"type": option.get("elements")}, item))
-    return next(filter(None, found), "")
-
-
-def text_for_collection(option: Mapping[str, Any], value: Any) -> str:
-    """Say which entry of a list of mappings is text, or has a scalar in place of a list or mapping; '' if none does.
-
-    Argument specs convert these, but roles use them as they are: `arguments: --include=a` would be one argument per character.
-    """
-    for entry in value if isinstance(value, list) and "options" in option else ():
-        if isinstance(entry, str):
-            return "has an entry that is a string, not a mapping"
-        for key, known in option["options"].items() if isinstance(entry, Mapping) else ():
-            if not entry.get(key) or is_single_queue(key, entry[key]):
-                continue
-            if known.get("type") in ("list", "dict") and isinstance(entry[key], str | int | float):
-                kind, example = NEVER_TEXT[known["type"]]
-                return f"has {key}, which is {'a string' if isinstance(entry[key], str) else 'a number'}, not {kind} such as {example}"
-            if known.get("elements") == "str" and any(isinstance(item, NEVER_CONVERTED["str"]) for item in entry[key]):
-                return f"has {key} with an entry that is not a string"
-    return ""
 
 
 def without_none(value: Any) -> Any:
@@ -351,6 +265,7 @@ class ActionModule(ActionBase):
         self._probe = self._inputs.model.probe.optional
         found = self._misfits(roles), self._problems_of_host(), *map(self._problems, roles)
         problems = list(dict.fromkeys(itertools.chain(*found)))
+        self._warnings += self._foreign_variables(roles) if "rules" not in self._task.args else []
         if not problems:
             problems = [self._problem(name, f"cannot be validated: {error}", "") for name, error in self._probe.unmade.items()]
         if self._warnings:
@@ -363,7 +278,8 @@ class ActionModule(ActionBase):
     def _misfits(self, roles: Sequence[str]) -> Iterator[str]:
         """Yield which variables of the inventory are of the wrong type, of whichever role: others are made of them."""
         needed = set(itertools.chain(*map(role_options, roles)))
-        for name in sorted(settings_among(self._inventory_names())):
+        # An earlier play's variable is left only under its alias.
+        for name in sorted(settings_among(self._inventory_names()) & self._vars.keys()):
             try:
                 value = self._templar.template(self._vars[name])
             except AnsibleError as error:
@@ -384,28 +300,12 @@ class ActionModule(ActionBase):
     def _misfit(self, name: str, value: Any) -> Iterator[str]:
         """Yield what is wrong with the type of a value, or with its characters."""
         option = all_options()[name]
-        value = value.split(",") if isinstance(value, str) and name in COMMA_SEPARATED else value
-        if isinstance(value, str) and option["type"] in NEVER_TEXT and name not in SWITCHES and not is_single_queue(name, value):
-            kind, example = NEVER_TEXT[option["type"]]
-            allowed = f"{self._allowed(name).rstrip('.')}. In an INI inventory, use Python syntax ({example}). With -e, use JSON"
-            problems = [(f"is a string, not {kind}", allowed)]
-        elif value in (math.inf, -math.inf):
-            problems = [("is infinite", "")]
-        elif isinstance(value, NEVER_CONVERTED.get(option["type"], ())):
-            problems = [(f"is {NOT_OF_TYPE[option['type']]}", "")]
-        elif nested := text_for_collection(option, value):
-            problems = [(nested, "")]
-        elif number := switch_for_number(name, option, value):
-            problems = [("is not a number" if number == name else f"has {number}, which is not a number", "")]
-        elif option.get("elements") == "str" and any(isinstance(item, NEVER_CONVERTED["str"]) for item in value or ()):
-            problems = [("has an entry that is not a string", "")]
-        else:
-            problems = [in_words(message) for message in ArgumentSpecValidator({name: option}).validate({name: value}).error_messages]
-            if not problems and name not in MAY_HOLD_CONTROL and holds_control(name, value):
-                problems = [("contains a line break or another control character", "a single line of text")]
-        for what, allowed in problems:
+        for what, allowed in type_problems(name, value):
             self._unfit.add(name)
             allowed = allowed or self._allowed(name)
+            if what.startswith("is a string, not"):
+                example = NEVER_TEXT[option["type"]][1]
+                allowed = f"{allowed.rstrip('.')}. In an INI inventory, use Python syntax ({example}). With -e, use JSON"
             if "choices" in option and has_alias(name) and PREFIX + name not in self._vars:
                 allowed += f". If another role uses this name, keep it and also set {PREFIX}{name}"
             yield self._problem(name, what, allowed)
@@ -570,6 +470,17 @@ class ActionModule(ActionBase):
                 perhaps = "".join(f"Did you mean {close}? " for close in difflib.get_close_matches(name, all_options(), n=1))
                 self._warnings.append(f"{name} is not a Celery Platform variable, and has no effect. {perhaps}{advice}.")
 
+    def _foreign_variables(self, roles: Sequence[str]) -> list[str]:
+        """Return a warning for each variable of another Redis or RabbitMQ role, unless a setting refers to it."""
+        ignored = self._vars.get("check_settings_ignore", [])
+        found = {
+            name: text
+            for name, text in foreign_variables.warnings(roles, self._vars)
+            if not any(fnmatch.fnmatch(name, glob) for glob in ignored)
+        }
+        used = set(re.findall(r"\w+", " ".join(map(self._raw, all_options().keys() & self._vars.keys())))) if found else set()
+        return [text for name, text in found.items() if name not in used]
+
     def _broken_rules(self, values: dict[str, Any]) -> Iterator[str]:
         # Rules see values as the argument specs convert them: "2" as a number.
         templar = self._templar.copy_with_new_env(available_variables=self._vars | values)
@@ -709,10 +620,14 @@ class ActionModule(ActionBase):
 
     def _problem(self, name: str, what: str, allowed: str, set_by: str = "", file: str = "") -> str:
         """Return one problem as the operator reads it."""
-        if has_alias(name) and PREFIX + name in self._vars:
+        # The action join_groups has copied these from a user's own play.
+        of_play = {added.removeprefix(PREFIX) for added in self._vars.get("__common_added", ())} & all_options().keys()
+        if has_alias(name) and PREFIX + name in self._vars and name not in of_play:
             name = PREFIX + name
         if (set_by or name) in load_extra_vars(self._loader):
             file = "none, it is set on the command line (-e)"
+        elif (set_by or name) in of_play:
+            file = f"{shown(Path(self._task.get_play().get_path().rpartition(':')[0]))}, in the variables of the play or its roles"
         elif file == "hosts.yml":
             # Or whatever the site calls it.
             file = shown(Path(self._vars["inventory_file"]))

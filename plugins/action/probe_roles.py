@@ -4,15 +4,33 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any
 
 from ansible.errors import AnsibleError
+from ansible.template import trust_as_template
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.direct.action import AgentAction
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.host_python import unsupported_python
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.probe import VARIABLE
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import COLLECTION, ROLES
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.role_variables import with_role_variables
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import run_state
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.setting_types import NULLABLE, type_problems
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import PREFIX, aliased, role_options, settings_among
+
+
+def _invalid_settings(templar: Any, roles: list[str]) -> Iterator[str]:
+    """Yield the settings of the inventory, the play or the command line that have the wrong type."""
+    variables = templar.available_variables
+    given = settings_among(variables["hostvars"].raw_get(variables["inventory_hostname"]))
+    for name in given.union(*map(role_options, roles)) & variables.keys():
+        # check_settings reports a value that cannot be rendered. The defaults' templates are slow, and need no check.
+        with suppress(AnsibleError):
+            if name in given or "{{" not in str(variables[name]):
+                value = templar.template(variables[name])
+                if (name in given and not NULLABLE.fullmatch(name)) if value is None else type_problems(name, value):
+                    yield name
 
 
 class ActionModule(AgentAction):
@@ -20,7 +38,8 @@ class ActionModule(AgentAction):
 
     A probe has a `name`, a `module`, its `arguments` and optionally a condition, `when`. Probes of one name are merged, with their lists
     joined, and all run in one process on the host. The result has each probe's result by name, and the `roles`. `unmade` has the error
-    of each probe that could not run because of invalid settings, which `check_settings` reports.
+    of each probe that could not run because of invalid settings, which `check_settings` reports. A setting of the wrong type never
+    reaches a probe.
     """
 
     TRANSFERS_FILES = False
@@ -32,6 +51,10 @@ class ActionModule(AgentAction):
         wanted: dict[str, tuple[str, dict[str, Any]]] = {}
         unmade: dict[str, str] = {}
         variables = with_role_variables(task_vars or {}, self._task.args["roles"])
+        # The roles of an earlier play are probed again. Its variables are left only under their aliases.
+        variables = {name: variables[PREFIX + name] for name in aliased(variables)} | variables
+        invalid = _invalid_settings(self._templar.copy_with_new_env(available_variables=variables), self._task.args["roles"])
+        variables = variables | {name: trust_as_template(f"{{{{ undef('{name} has the wrong type') }}}}") for name in invalid}
         # Some probes check a configuration that contains the addresses of these names.
         if names := self._names(variables):
             resolved = self._execute_module(f"{COLLECTION}._resolve_names", {"names": names}, task_vars=task_vars)

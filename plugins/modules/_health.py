@@ -12,6 +12,7 @@ options:
   expected: {description: "The fields of C(Expected) in module_utils/health/expected.py, except C(servers).", type: dict, required: true}
   servers: {description: "The field C(servers) as JSON, because it holds passwords.", type: str, required: true}
   node: {description: The name of the host's RabbitMQ node., type: str}
+  purposes: {description: The extended key usages that the C(host) and C(client) certificates need., type: dict, default: {}}
   firewall: {description: The family and name of the nftables table that must be loaded., type: str}
   sent: {description: The controller's Unix time before the call., type: float, required: true}
 author: Celery Platform
@@ -38,11 +39,12 @@ from ..module_utils.host.checks_layout import SETTINGS
 from ..module_utils.probes import broker_status, certificate
 
 
-def verify_certificates(expected: Expected) -> Outcome:
+def verify_certificates(expected: Expected, purposes: dict[str, list[str]]) -> Outcome:
     """Check that both certificates match their keys and the CA."""
     outcome, files = Outcome(), {name: Path(path) for name, path in expected.pki.items()}
-    for prefix in ("", "client_"):
-        problems, _ = certificate.check(files[f"{prefix}certificate"], files[f"{prefix}key"], files["ca"], [], None, bool(prefix))
+    for kind, prefix in (("host", ""), ("client", "client_")):
+        pair = files[f"{prefix}certificate"], files[f"{prefix}key"]
+        problems = certificate.check(*pair, files["ca"], [], None, purposes.get(kind, [])).problems
         if problems:
             outcome.add_fault("CertificateInvalid", expected.host, "certificate", "refused", "; ".join(problems.values()))
     return outcome
@@ -74,6 +76,7 @@ def main() -> None:
             "servers": {"type": "str", "required": True, "no_log": True},
             "node": {"type": "str"},
             "firewall": {"type": "str"},
+            "purposes": {"type": "dict", "default": {}},
             "sent": {"type": "float", "required": True},
         },
         supports_check_mode=True,
@@ -86,7 +89,7 @@ def main() -> None:
     if table := module.params["firewall"]:
         probes["firewall"] = partial(verify_firewall, module, expected.host, table)
     if expected.pki:
-        probes["keys"] = partial(verify_certificates, expected)
+        probes["keys"] = partial(verify_certificates, expected, module.params["purposes"])
     if "prometheus" in expected.urls:
         probes["alerts"] = partial(monitoring.read_alerts, expected)
     for outcome in survey.run(expected.host, probes).values():

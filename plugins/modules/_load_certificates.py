@@ -11,7 +11,7 @@ description:
   - Changes no configuration, and starts no stopped service.
 options:
   ca: {description: The file of the trusted CAs., type: path, required: true}
-  host: {description: "The C(certificate) and C(key) of servers, and the C(group) that must read the key.", type: dict, required: true}
+  host: {description: "The servers' C(certificate), C(key), C(group) and C(purposes).", type: dict, required: true}
   client: {description: The same for clients., type: dict, required: true}
   names: {description: Names that the servers' certificate must have., type: list, elements: str, default: []}
   passwords: {description: The passwords of Redis's default user., type: list, elements: str, default: []}
@@ -41,8 +41,8 @@ def load(module: AnsibleModule) -> dict[str, object]:
     """Return the module's result. Raises OSError if a file is unreadable."""
     ca, host, client = (module.params[name] for name in ("ca", "host", "client"))
     found = [
-        tried(Path(ca), module.params["names"], host["certificate"], host["key"], host.get("group")),
-        tried(Path(ca), [], client["certificate"], client["key"], client.get("group"), for_client=True),
+        tried(Path(ca), module.params["names"], host["certificate"], host["key"], host.get("group"), host["purposes"]),
+        tried(Path(ca), [], client["certificate"], client["key"], client.get("group"), client["purposes"]),
     ]
     if problems := [f"No certificate was loaded, because {problem}." for one in found for problem in one["problems"].values()]:
         return {"changed": False, "loaded": [], "problems": problems, "sentinel": "unchecked"}

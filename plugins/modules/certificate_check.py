@@ -7,7 +7,7 @@ DOCUMENTATION = r"""
 module: certificate_check
 short_description: Test a certificate, its key and its CA in a TLS handshake (internal)
 description:
-  - Performs a mutual TLS handshake in memory, with the TLS library and default settings of the host's Python. Requires only Python, changes
+  - Performs TLS handshakes in memory, with the TLS library and default settings of the host's Python. Requires only Python, changes
     nothing, and never returns the key.
 options:
   certificate:
@@ -30,18 +30,24 @@ options:
   group:
     description: Group that must be able to read the key. Not checked if unset.
     type: str
+  purposes:
+    description: The extended key usages that the certificate must allow. If empty, either of the two is enough.
+    type: list
+    elements: str
+    default: [serverAuth, clientAuth]
   service:
     description: The address and port of a service whose certificate to compare, such as C(127.0.0.1:6379) or C([::1]:6379).
     type: str
   client:
     description: >-
-      A second certificate and key, which are tested for client authentication only, without checking names. Its C(group) must be able to
+      A second certificate and key, which are tested for clients, without checking names. Its C(group) must be able to
       read that key.
     type: dict
     suboptions:
       certificate: {description: File of the certificate., type: path, required: true}
       key: {description: File of its key., type: path, required: true}
       group: {description: Group that must be able to read the key. Not checked if unset., type: str}
+      purposes: {description: As for the first certificate., type: list, elements: str, default: [clientAuth]}
 author: Celery Platform
 """
 
@@ -50,6 +56,11 @@ problems:
   description: Error messages under the keys C(ca), C(certificate) and C(key). Empty if there are no problems.
   returned: always
   type: dict
+lacks:
+  description: The required names and purposes that an otherwise valid certificate does not have.
+  returned: always
+  type: list
+  elements: str
 days_left:
   description: Whole days until the certificate expires. Unset if it is unknown or the certificate has expired.
   returned: always

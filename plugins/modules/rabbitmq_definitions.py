@@ -26,6 +26,12 @@ options:
         of these exchanges, and are reported in C(earlier).
     type: dict
     required: true
+  custom:
+    description:
+      - Further C(vhosts), C(permissions) and C(policies), in the same format. Clients declare the other objects of these vhosts.
+      - The global parameter I(mark) records which of them the module created. Only those are removed, and a vhost only if it is empty.
+    type: dict
+    default: {}
   passwords: {description: A mapping of user names to passwords., type: dict, required: true}
   mark: {description: The tag and policy name that identify managed objects., type: str, default: celery-platform}
 author: Celery Platform
@@ -47,6 +53,10 @@ clashes:
   returned: success
   type: list
   elements: str
+invalid:
+  description: RabbitMQ's objections to the C(permissions) and C(policies) of I(custom), by kind. Empty except in check mode.
+  returned: success
+  type: dict
 left:
   description: Obsolete queues that were kept, each with its state.
   returned: success
@@ -82,7 +92,7 @@ from ansible.module_utils.basic import AnsibleModule
 from ..module_utils.formats import layout
 from ..module_utils.formats.layout import HELD_INDEX, LANE
 from ..module_utils.host.text import escaped_list
-from ..module_utils.rabbitmq import programs
+from ..module_utils.rabbitmq import custom_definitions, programs
 from ..module_utils.rabbitmq.cli import Rabbit, RabbitError, wait_for
 from ..module_utils.rabbitmq.erlang import script
 
@@ -104,7 +114,7 @@ KEYS = {
 #: What RabbitMQ takes as it is, or not at all (rabbitmq.com/docs/queues: property equivalence).
 FIXED = ("exchanges", "queues")
 #: How ours are removed.
-REMOVED = {"users": "delete_user", "permissions": "clear_permissions", "policies": "clear_policy"}
+REMOVED = {"users": "delete_user", "permissions": "clear_permissions", "policies": "clear_policy", "vhosts": "delete_vhost"}
 #: The same in Erlang, for what rabbitmqctl cannot remove, or not safely: a queue only if it is still empty.
 REMOVED_BY_CODE = {"bindings": programs.REMOVE_BINDINGS, "exchanges": programs.REMOVE_EXCHANGES, "queues": programs.REMOVE_QUEUES}
 CREATOR = {"queues": programs.QUEUE_CREATORS, "exchanges": programs.EXCHANGE_CREATORS}
@@ -259,7 +269,10 @@ class Difference:
 
     def __init__(self, found: dict[str, Any], definitions: dict[str, Any], passwords: dict[str, str], mark: str, cluster: Cluster) -> None:
         self.passwords = passwords
+        custom = cluster.module.params["custom"]
+        self._record = custom_definitions.Record(custom, found, mark)
         self.clashes = clashes(definitions, found, mark, cluster)
+        self.clashes += [f"{title('policies', key)}, which Celery Platform did not create" for key in self._record.clashes]
         #: Queues that are none of ours and stay, and vhosts with what is for earlier clients.
         self.left: list[str] = []
         definitions, self.earlier = with_earlier(definitions, found)
@@ -268,17 +281,31 @@ class Difference:
         self.changes: list[str] = []
         self.conflicts: list[str] = []
         self.default_guest = any(item["name"] == "guest" and knows(item, "guest") for item in found["users"])
+        wanted = {kind: definitions[kind] + custom.get(kind, []) for kind in KEYS}
         for kind in KEYS:
-            self._compare(kind, by_key(definitions, kind), by_key(found, kind))
+            self._compare(kind, by_key(wanted, kind), by_key(found, kind))
+        # A node that is not running cannot validate anything.
+        self.invalid = self._validate(custom, cluster.rabbit) if "rabbit_version" in found else {}
         users = {item["name"] for item in found["users"] if mark in item["tags"]}
-        users -= self._remove("users", definitions, found, lambda key: key[-1] in users)
+        removed_users = self._remove("users", definitions, found, lambda key: key[-1] in users)
+        users -= removed_users
         # The permissions of those have gone with them.
         own = own_vhosts(found, mark)
-        self._remove("permissions", definitions, found, lambda key: key[0] in own and key[-1] in users)
+        obsolete = self._record.obsolete
+        self._remove("permissions", wanted, found, lambda key: (key[0] in own or ("permissions", *key) in obsolete) and key[-1] in users)
         vhosts = {item["name"] for item in definitions["vhosts"]} & own
         # People log in as administrators.
         applications = {item["name"] for item in found["users"] if mark in item["tags"] and "administrator" not in item["tags"]}
-        self._remove("policies", definitions, found, lambda key: key[0] in vhosts and key[-1].startswith(mark))
+        applications -= self._record.users()
+        self._remove(
+            "policies", wanted, found, lambda key: ("policies", *key) in obsolete or (key[0] in vhosts and key[-1].startswith(mark))
+        )
+        dropped = {name[1] for name in obsolete if name[0] == "vhosts"} - {item["name"] for item in definitions["vhosts"]}
+        self._kept_vhosts = {vhost for vhost in dropped if self._record.is_in_use(vhost, removed_users)}
+        self._remove("vhosts", wanted, found, lambda key: key[0] in dropped - self._kept_vhosts)
+        self._recorded = self._record.owned | {("vhosts", vhost) for vhost in self._kept_vhosts}
+        if not self.changes and self._recorded != self._record.stored:
+            self.changes.append(f"change global parameter {mark}")
         for vhost in sorted(vhosts):
             removed, left = strays(vhost, definitions, found, cluster.queues, partial(cluster.declared_by, applications))
             self.removed += removed
@@ -289,6 +316,21 @@ class Difference:
         auxiliary = (*PERIODIC_SUCCESSES, HELD_INDEX, *layout.DELAY_PROBES.values())
         abandoned -= {key for key in abandoned if key[1].startswith(layout.PAUSE_PREFIX) or key[1] in auxiliary}
         self.stranded = ["/".join(key) for key, queue in cluster.queues("", abandoned).items() if not queue["empty"]]
+
+    def _validate(self, custom: dict[str, list[Item]], rabbit: Rabbit) -> dict[str, list[str]]:
+        """Return RabbitMQ's objections to the custom objects that would be imported, by kind."""
+        new = [(kind, item) for kind in ("permissions", "policies") for item in self.imported.get(kind, ()) if item in custom.get(kind, ())]
+        invalid: dict[str, list[str]] = {}
+        for (kind, item), objection in zip(new, custom_definitions.objections(rabbit, [item for _, item in new]), strict=True):
+            if objection:
+                invalid.setdefault(kind, []).append(f"{title(kind, tuple(item[name] for name in KEYS[kind]))}: {objection}")
+        return invalid
+
+    def _apply(self, cluster: Cluster) -> None:
+        """Make the changes. New objects are recorded first, so that an interrupted run does not leave them without an owner."""
+        self._record.store(cluster.rabbit, self._record.stored | self._recorded)
+        cluster.follow(self)
+        self._record.store(cluster.rabbit, self._recorded)
 
     def _compare(self, kind: str, wanted: dict[Key, Item], found: dict[Key, Item]) -> None:
         for key, item in wanted.items():
@@ -381,7 +423,7 @@ class Cluster:
                 self.rabbit("import_definitions", path)
         for kind, key in difference.removed:
             if kind in REMOVED:
-                where = ["--vhost", key[0]] if kind != "users" else []
+                where = ["--vhost", key[0]] if len(key) > 1 else []
                 self.rabbit(REMOVED[kind], *where, key[-1])
         for kind, code in REMOVED_BY_CODE.items():
             self._each(code, [key for one, key in difference.removed if one == kind])
@@ -401,6 +443,7 @@ def main() -> None:
         argument_spec={
             "node": {"type": "str", "required": True},
             "definitions": {"type": "dict", "required": True},
+            "custom": {"type": "dict", "default": {}},
             "passwords": {"type": "dict", "required": True, "no_log": True},
             "mark": {"type": "str", "default": "celery-platform"},
         },
@@ -418,8 +461,10 @@ def main() -> None:
                 raise RabbitError(
                     "Nothing was changed, because RabbitMQ cannot modify these existing objects: " + "; ".join(difference.conflicts)
                 )
+            if objections := [text for texts in difference.invalid.values() for text in texts]:
+                raise RabbitError("Nothing was changed, because RabbitMQ rejects these definitions: " + "; ".join(objections))
             if difference.changes:
-                cluster.follow(difference)
+                difference._apply(cluster)
             if difference.removed:
                 module.warn(f"Removed from RabbitMQ: {listed([title(*one) for one in difference.removed])}")
     except RabbitError as error:
@@ -428,6 +473,8 @@ def main() -> None:
         module.warn(
             f"Kept a queue that is not in the inventory, because it may contain tasks (remove it with rabbitmqctl delete_queue): {queue}"
         )
+    for vhost in sorted(difference._kept_vhosts):
+        module.warn(f"Kept a vhost that is not in rabbitmq_vhosts, because it is not empty. To remove it: rabbitmqctl delete_vhost {vhost}")
     if difference.stranded:
         module.warn(f"Messages remain in the vhost of an application that is no longer in the inventory: {listed(difference.stranded)}")
     if difference.default_guest:
@@ -437,7 +484,7 @@ def main() -> None:
             "RabbitMQ still grants extra permissions for clients of earlier Celery Platform versions. After you upgrade all clients, run "
             f"the playbook with -e rabbitmq_earlier_clients=false. This applies to: {', '.join(difference.earlier)}"
         )
-    told = {name: getattr(difference, name) for name in ("changes", "conflicts", "clashes", "left", "stranded", "earlier")}
+    told = {name: getattr(difference, name) for name in ("changes", "conflicts", "clashes", "invalid", "left", "stranded", "earlier")}
     module.exit_json(changed=bool(difference.changes), **told, diff={"prepared": "".join(f"{change}\n" for change in difference.changes)})
 
 

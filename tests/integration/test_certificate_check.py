@@ -12,7 +12,7 @@ from socketserver import BaseRequestHandler, TCPServer
 from tempfile import TemporaryDirectory
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.module_utils.probes.certificate import check, describe, shows
+from ansible_collections.celery_platform.stack.plugins.module_utils.probes.certificate import Verdict, check, describe, shows
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from support.authority import Authority, Issued
@@ -38,7 +38,8 @@ class Files:
 
     def check(self, names: list[str] | None = None, group: str | None = None) -> tuple[dict[str, str], int | None]:
         """Return what the module says of them."""
-        return check(self.certificate, self.key, self.ca, NAMES if names is None else names, group)
+        verdict = check(self.certificate, self.key, self.ca, NAMES if names is None else names, group)
+        return verdict.problems, verdict.days_left
 
 
 @pytest.fixture
@@ -82,16 +83,6 @@ def test_names_and_addresses_that_are_missing_are_told(files: Files) -> None:
             Authority().issue(NAMES), "certificate verify failed|unable to get|signature failure", id="another authority of that name"
         ),
         pytest.param(Authority("Another").issue(NAMES), "unable to get local issuer certificate", id="another authority"),
-        pytest.param(
-            AUTHORITY.issue(NAMES, usages=[ExtendedKeyUsageOID.SERVER_AUTH]),
-            "un(suitable|supported) certificate purpose",
-            id="servers only",
-        ),
-        pytest.param(
-            AUTHORITY.issue(NAMES, usages=[ExtendedKeyUsageOID.CLIENT_AUTH]),
-            "un(suitable|supported) certificate purpose",
-            id="clients only",
-        ),
     ],
 )
 def test_a_certificate_that_a_peer_would_refuse_is_told(files: Files, issued: Issued, why: str) -> None:
@@ -103,22 +94,23 @@ def test_a_certificate_that_a_peer_would_refuse_is_told(files: Files, issued: Is
     assert days_left is None
 
 
-def test_a_certificate_for_clients_alone_passes_as_one(files: Files) -> None:
-    def told() -> tuple[dict[str, str], int | None]:
-        return check(files.certificate, files.key, files.ca, [], None, for_client=True)
+@pytest.mark.parametrize(
+    ("usage", "own", "other"),
+    [(ExtendedKeyUsageOID.SERVER_AUTH, "serverAuth", "clientAuth"), (ExtendedKeyUsageOID.CLIENT_AUTH, "clientAuth", "serverAuth")],
+)
+def test_only_the_required_purposes_are_checked(files: Files, usage, own: str, other: str) -> None:
+    def verdict(*purposes: str) -> Verdict:
+        return check(files.certificate, files.key, files.ca, [], None, purposes)
 
-    files.write(AUTHORITY.issue(NAMES, days=30, usages=[ExtendedKeyUsageOID.CLIENT_AUTH]))
-    assert told() == ({}, 30)
+    files.write(AUTHORITY.issue(NAMES, usages=[usage]))
+    assert verdict(own) == verdict() == Verdict({}, 30)
+    assert verdict(own, other).lacks == [other]
+    assert verdict(own, other).problems["certificate"].endswith(f"certificate purpose (it lacks {other})")
 
-    for issued in (
-        AUTHORITY.issue(NAMES, usages=[ExtendedKeyUsageOID.SERVER_AUTH]),
-        AUTHORITY.issue(NAMES, days=-1, usages=[ExtendedKeyUsageOID.CLIENT_AUTH]),
-        Authority("Another").issue(NAMES, usages=[ExtendedKeyUsageOID.CLIENT_AUTH]),
-    ):
+    for issued in (AUTHORITY.issue(NAMES, days=-1, usages=[usage]), Authority("Another").issue(NAMES, usages=[usage])):
         files.write(issued)
-        problems, days_left = told()
-        assert "failed verification" in problems["certificate"]
-        assert days_left is None
+        assert "failed verification" in verdict(own).problems["certificate"]
+        assert "failed verification" in verdict().problems["certificate"]
 
 
 def test_a_key_of_another_certificate_is_told(files: Files) -> None:

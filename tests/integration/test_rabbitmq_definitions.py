@@ -74,8 +74,11 @@ def define(control: Control, tmp_path: Path) -> Define:
     # As root, where Debian's command would become another user.
     environment["PATH"] = f"/usr/lib/rabbitmq/bin:{environment['PATH']}"
 
-    def run(users: list[dict[str, str]], applications: dict[str, list[str]], *options: str, node: str = node) -> dict[str, Any]:
+    def run(
+        users: list[dict[str, str]], applications: dict[str, list[str]], *options: str, node: str = node, **settings: Any
+    ) -> dict[str, Any]:
         variables = {
+            **settings,
             "rabbitmq_users": [{"password": password(user["name"])} | user for user in users],
             "rabbitmq_applications": [{"name": name, "queues": queues} for name, queues in applications.items()],
             "__model_overrides": {"rabbitmq.node": node},
@@ -680,3 +683,55 @@ def test_clients_of_earlier_releases_are_served_until_the_operator_ends_it(
             sent(web, "default", "default")
     again = define(USERS, applications)
     assert (again["changes"], again["earlier"]) == ([], [])
+
+
+EVERYTHING = dict.fromkeys(("configure_priv", "write_priv", "read_priv"), ".*")
+LIMIT = {"name": "limit", "vhost": "billing", "pattern": "^invoices$", "definition": {"max-length": 5}}
+
+
+@pytest.mark.slow
+def test_custom_users_vhosts_and_policies_converge(define: Define, control: Control, channel: Callable[..., Any]) -> None:
+    permissions = [{"vhost": vhost} | EVERYTHING for vhost in ("billing", "orders")] + [{"vhost": "unused", "read_priv": "^a$"}]
+    users = [*USERS, {"name": "billing", "tags": "monitoring,policymaker", "permissions": permissions}, {"name": "plain"} | EVERYTHING]
+    applications = {"orders": ["default"]}
+    settings = {"rabbitmq_vhosts": ["billing", "unused"], "rabbitmq_policies": [LIMIT]}
+
+    added = set(define(users, applications, **settings)["changes"])
+
+    assert added >= {"add vhost billing", "add policy billing/limit", "add permission //plain", "add permission billing/root"}
+    assert not added & {"add permission orders/plain", "add permission billing/orders"}
+    assert "billing\t[celery-platform, monitoring, policymaker]" in control("list_users")
+    for vhost in ("billing", "orders"):
+        channel("billing", vhost).queue_declare("invoices", durable=True, auto_delete=False)
+    with pytest.raises(AccessRefused):
+        channel("billing", "unused").queue_declare("invoices")
+    control("set_policy", "--vhost", "billing", "manual", "^x$", '{"max-length": 5}')
+    assert define(users, applications, **settings)["changes"] == []
+
+    removed = define([*USERS, {"name": "billing", "tags": []}], applications)["changes"]
+
+    assert {change for change in removed if "vhost" in change or "policy" in change} == {
+        "remove policy billing/limit",
+        "remove vhost unused",
+    }
+    assert "billing" not in control("list_user_permissions", "billing")
+    assert "manual" in control("list_policies", "--vhost", "billing")
+    assert all("invoices" in control("list_queues", "--vhost", vhost) for vhost in ("billing", "orders"))
+
+
+@pytest.mark.slow
+def test_invalid_or_foreign_custom_definitions_change_nothing(define: Define, control: Control) -> None:
+    control("add_vhost", "shared")
+    control("set_policy", "--vhost", "shared", "theirs", "^x$", '{"max-length": 5}')
+    users = [*USERS, {"name": "careless", "vhost": "shared", "read_priv": "*"}]
+    policies = [LIMIT | {"vhost": "shared", "definition": {"max-lenght": 5}}]
+
+    checked = define(
+        users, {}, "--check", rabbitmq_vhosts="shared", rabbitmq_policies=[*policies, LIMIT | {"vhost": "shared", "name": "theirs"}]
+    )
+    refused = define(users, {}, rabbitmq_vhosts="shared", rabbitmq_policies=policies)
+
+    assert checked["clashes"] == ["policy shared/theirs, which Celery Platform did not create"]
+    assert checked["invalid"]["permissions"] == ["permission shared/careless: *: nothing to repeat"]
+    assert "max-lenght" in refused["msg"]
+    assert "careless" not in names(control, "users")

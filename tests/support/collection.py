@@ -12,12 +12,18 @@ import re
 import subprocess
 import sys
 import tempfile
+from contextlib import contextmanager
 from pathlib import Path
+
+import yaml
 
 from prerequisites import RELEASES
 from support import REPOSITORY
 
 BIN = Path(sys.executable).parent
+PREFIX = "celery_platform.stack."
+#: The team's own roles, which each play also runs.
+TEAM_ROLES = {f"roles/{name}/tasks/main.yml": f"- debug: {{msg: team {name}}}\n" for name in ("common", "redis")}
 
 
 class Project:
@@ -61,6 +67,28 @@ class Project:
 
     def install(self, source: str | Path, *options: str) -> None:
         self.run("ansible-galaxy", "collection", "install", source, *options)
+
+
+@contextmanager
+def lab(project, hosts, groups, secrets=(), **variables):
+    """Replace the example's hosts by lab hosts in these groups."""
+    project.play(PREFIX + "init")
+    children = {"lab": {"hosts": {host: {"lab_host_number": number} for number, host in enumerate(hosts, 11)}}}
+    children |= {group: {"hosts": dict.fromkeys(members)} for group, members in groups.items()}
+    variables |= {name: f"{{{{ vault_{name} }}}}" for name in secrets}
+    project.write({"inventory/hosts.yml": yaml.safe_dump({"all": {"children": children}}), **TEAM_ROLES})
+    project.write({"inventory/group_vars/all/test.yml": yaml.safe_dump(variables)})
+    with (project.folder / "inventory/group_vars/all/vault.yml.example").open("a") as example:
+        example.writelines(f"vault_{name}:\n" for name in secrets)
+    try:
+        project.play(PREFIX + "lab")
+        yield
+    finally:
+        project.play(PREFIX + "lab", "-e", "lab_state=absent")
+
+
+def shell(project, host, command):
+    return project.run("ssh", "-F", ".lab/inventory/ssh_config", host, command)
 
 
 if __name__ == "__main__":

@@ -96,6 +96,8 @@ class Site:
         self.hostvars = HostVars(self.inventory, self.manager, self.loader)
         #: Those of the last preflight.
         self.warnings: list[str] = []
+        #: The results that the preflight's probes would have.
+        self.probe: dict[str, Any] = PROBE
 
     def variables(self, host: str = "one", role: str = "celery_app") -> dict[str, Any]:
         """Return the variables that a role's tasks have on a host."""
@@ -141,7 +143,7 @@ class Site:
         # The preflight's task does not belong to the roles that it checks.
         of_others = of_roles("vars").keys() - of_roles("vars", "site").keys()
         variables = {name: value for name, value in self.variables(host, roles[0]).items() if name not in of_others}
-        variables |= {"__common_probe": PROBE, "check_settings_collect": True}
+        variables |= {"__common_probe": self.probe, "check_settings_collect": True}
         task = Task()
         task.args = {"roles": roles}
         with warnings.catch_warnings():

@@ -26,7 +26,7 @@
   celery_platform.stack._redis_takeover_info:
     server: "{{ __redis.server }}"
     base: "{{ __redis.base }}"
-    bind: "{{ redis_bind }}"
+    bind: "{{ [redis_bind] | flatten }}"
     settings: "{{ {'maxmemory': redis_maxmemory, 'appendfsync': redis_appendfsync} | combine(redis_settings) }}"
     keep_default_login: "{{ redis_keep_default_login }}"
     services: "{{ __migrate_switch.services }}"

@@ -86,6 +86,7 @@ def configured(files: Mapping[str, str]) -> Iterator[Consumer]:
     # Last, because a node whose certificate has expired takes minutes.
     if certificate in (text := read(f"{ETC}/{ADOPTED_SETTINGS}") or read(f"{ETC}/rabbitmq.conf")):
         ports = _ports(r"^(?:listeners\.ssl\.\w+|prometheus\.ssl\.port) *= *(?:\S*:)?(\d+)", text)
-        if certificate in read(f"{ETC}/inter_node_tls.config"):
-            ports += _ports(r"^DIST_PORT=(\d+)", read(f"{ETC}/rabbitmq-env.conf"))
+        environment = read(f"{ETC}/rabbitmq-env.conf")
+        if "inter_node_tls.config" in environment and certificate in read(f"{ETC}/inter_node_tls.config"):
+            ports += _ports(r"^DIST_PORT=(\d+)", environment)
         yield Consumer(SERVICE, Method.RABBITMQ, ports)

@@ -11,7 +11,7 @@ ROUNDS = 10
 
 
 def handshake(server: ssl.SSLContext, client: ssl.SSLContext, name: str | None) -> dict[str, Any]:
-    """Let two contexts greet each other in memory; return the client's certificate as the server sees it.
+    """Let two contexts greet each other in memory; return the client's certificate, or the server's if only that is verified.
 
     Raises ssl.SSLError, with the library's own reason, if one refuses the other.
     """
@@ -30,7 +30,7 @@ def handshake(server: ssl.SSLContext, client: ssl.SSLContext, name: str | None) 
             except ssl.SSLWantReadError:
                 continue
         if not waiting:
-            return dict(ends[1].getpeercert() or {})
+            return dict(ends[1].getpeercert() or ends[0].getpeercert() or {})
     raise ssl.SSLError("the TLS handshake did not complete")
 
 

@@ -9,6 +9,8 @@ import ssl
 import stat
 import subprocess
 import time
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +19,8 @@ from ansible.module_utils.basic import AnsibleModule
 from ..host.tls_handshake import handshake, reason
 
 DAY = 86400  # seconds
+#: The extended key usages of TLS.
+PURPOSES = SERVER, CLIENT = ("serverAuth", "clientAuth")
 
 
 def days_until(not_after: str) -> int:
@@ -60,51 +64,69 @@ def check_key(key: Path, group: str | None) -> str:
     return ""
 
 
-def check(
-    certificate: Path, key: Path, ca: Path, names: list[str], group: str | None, for_client: bool = False
-) -> tuple[dict[str, str], int | None]:
-    """Return what is wrong, by file, and the days left until the certificate expires.
+@dataclass
+class Verdict:
+    """The result of `check`."""
 
-    With `for_client`, it need not be one that a client takes for a server's.
-    """
+    #: What is wrong, by file: `ca`, `certificate` or `key`.
+    problems: dict[str, str] = field(default_factory=dict)
+    days_left: int | None = None
+    #: The required names and purposes that an otherwise valid certificate does not have.
+    lacks: list[str] = field(default_factory=list)
+
+
+def _contexts(certificate: Path, key: Path, ca: Path, purpose: str) -> tuple[ssl.SSLContext, ssl.SSLContext]:
+    """Return a server and a client that both present the certificate, and that verify it for one purpose only."""
+    server, client = (ssl.create_default_context(kind, cafile=ca) for kind in (ssl.Purpose.CLIENT_AUTH, ssl.Purpose.SERVER_AUTH))
+    client.check_hostname = False
+    if purpose == CLIENT:
+        server.verify_mode, client.verify_mode = ssl.CERT_REQUIRED, ssl.CERT_NONE
+    for context in (server, client):
+        context.load_cert_chain(certificate, key, password=lambda: "")
+    return server, client
+
+
+def check(certificate: Path, key: Path, ca: Path, names: Sequence[str], group: str | None, purposes: Sequence[str] = PURPOSES) -> Verdict:
+    """Verify a certificate for these names and purposes. Without purposes, it must be valid for any one."""
     for name, path in (("ca", ca), ("certificate", certificate), ("key", key)):
         if not path.is_file():
-            return {name: f"{path} does not exist on the host"}, None
-
+            return Verdict({name: f"{path} does not exist on the host"})
     try:
-        client = ssl.create_default_context(ssl.Purpose.SERVER_AUTH, cafile=ca)
-        server = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=ca)
+        ssl.create_default_context(cafile=ca)
     except ssl.SSLError:
-        return {"ca": f"{ca} contains no certificate in PEM format"}, None
-    # Any name is right until it is asked for one.
-    client.check_hostname = False
-    if for_client:
-        client.verify_mode = ssl.CERT_NONE
-    server.verify_mode = ssl.CERT_REQUIRED
+        return Verdict({"ca": f"{ca} contains no certificate in PEM format"})
     try:
-        for context in (client, server):
-            context.load_cert_chain(certificate, key, password=lambda: "")
+        contexts = {purpose: _contexts(certificate, key, ca, purpose) for purpose in PURPOSES}
     except ssl.SSLError as error:
         if error.reason == "KEY_VALUES_MISMATCH":
-            return {"key": f"{key} does not match the certificate {certificate}"}, None
-        return {"certificate": f"{certificate} and {key} cannot be loaded ({reason(error)})"}, None
+            return Verdict({"key": f"{key} does not match the certificate {certificate}"})
+        return Verdict({"certificate": f"{certificate} and {key} cannot be loaded ({reason(error)})"})
 
-    try:
-        days_left = days_until(handshake(server, client, None)["notAfter"])
-    except ssl.SSLError as error:
-        return {"certificate": f"{certificate} failed verification: {reason(error)}"}, None
+    verdict, errors = Verdict(), {}
+    for purpose, (server, client) in contexts.items():
+        try:
+            verdict.days_left = days_until(handshake(server, client, None)["notAfter"])
+        except ssl.SSLError as error:
+            errors[purpose] = reason(error)
+    if verdict.days_left is None:
+        return Verdict({"certificate": f"{certificate} failed verification: {errors[SERVER]}"})
 
+    server, client = contexts[SERVER]
     client.check_hostname = True
-    missing = []
-    for name in names:
+    for name in names if SERVER not in errors else ():
         try:
             handshake(server, client, name)
         except ssl.SSLError:
-            missing.append(name)
-    problems = {"certificate": f"{certificate} is not valid for {', '.join(missing)}"} if missing else {}
+            verdict.lacks.append(name)
+    faults = [f"is not valid for {', '.join(verdict.lacks)}"] if verdict.lacks else []
+    for purpose in filter(errors.get, purposes):
+        verdict.lacks.append(purpose)
+        faults.append(f"failed verification: {errors[purpose]} (it lacks {purpose})")
+    if faults:
+        verdict.problems["certificate"] = f"{certificate} {' and '.join(faults)}"
     if problem := check_key(key, group):
-        problems["key"] = problem
-    return problems, days_left
+        verdict.problems["key"] = problem
+    return verdict
 
 
 def shows(service: str, certificate: Path, key: Path) -> bool | None:
@@ -129,13 +151,10 @@ def shows(service: str, certificate: Path, key: Path) -> bool | None:
     return theirs == ssl.PEM_cert_to_DER_cert(first[first.index("-----BEGIN") :] + end)
 
 
-def tried(ca: Path, names: list[str], certificate: str, key: str, group: str | None, for_client: bool = False) -> dict[str, Any]:
+def tried(ca: Path, names: list[str], certificate: str, key: str, group: str | None, purposes: Sequence[str]) -> dict[str, Any]:
     """Return the findings for one certificate, by the names of the module's results."""
     file, key_file = Path(certificate), Path(key)
-    problems, days_left = check(file, key_file, ca, names, group, for_client)
-    return {
-        "problems": problems,
-        "days_left": days_left,
+    return asdict(check(file, key_file, ca, names, group, purposes)) | {
         "older_than_ca": file.is_file() and ca.is_file() and file.stat().st_mtime < ca.stat().st_mtime,
         "key_file": describe(key_file),
         "content": file.read_text() if file.is_file() else "",
@@ -151,19 +170,20 @@ ARGUMENTS = FILES | {
     "ca": {"type": "path", "required": True},
     "names": {"type": "list", "elements": "str", "default": []},
     "service": {"type": "str"},
-    "client": {"type": "dict", "options": FILES},
+    "purposes": {"type": "list", "elements": "str", "default": list(PURPOSES)},
+    "client": {"type": "dict", "options": FILES | {"purposes": {"type": "list", "elements": "str", "default": [CLIENT]}}},
 }
 
 
 def probe(module: AnsibleModule) -> dict[str, Any]:
     """Return the module's result."""
-    host = {name: module.params[name] for name in FILES}
+    host = {name: module.params[name] for name in (*FILES, "purposes")}
     ca, service, client = Path(module.params["ca"]), module.params["service"], module.params["client"]
     certificate = Path(host["certificate"])
     try:
         found = tried(ca, module.params["names"], **host) | {
             "shown": shows(service, certificate, Path(host["key"])) if service and certificate.is_file() else None,
-            "client": tried(ca, [], **client, for_client=True) if client else None,
+            "client": tried(ca, [], **client) if client else None,
         }
     except (OSError, ValueError) as error:
         module.fail_json(msg=str(error))

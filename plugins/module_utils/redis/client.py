@@ -89,7 +89,7 @@ class Client:
         """Connect and log in, as `default` unless the server has a `login`. An absolute path as the address is a UNIX socket.
 
         With `accept_expired`, the issuer and the name of the server's certificate are verified, but not its dates. With `local_user`,
-        the port must belong to that user of this host, and the name is not verified.
+        or with `user` at the server's own `address`, the port must belong to that user of this host, and the name is not verified.
 
         Raises:
             OSError: if nobody answers, or not as TLS wants it; without TLS, also if who answers on this host is not Redis' user.
@@ -110,8 +110,9 @@ class Client:
             context = ssl.create_default_context(cafile=files["ca"])
             if server.get("accept_expired"):
                 context.verify_flags |= NO_CHECK_TIME
-            if server.get("local_user"):
-                check_listener(port, server["local_user"])
+            # A certificate needs only the names that clients use, which need not include the address that the role uses.
+            if user := server.get("local_user") or (server.get("user") if address == server.get("address") else None):
+                check_listener(port, user)
                 context.check_hostname = False
             if files.get("system"):
                 context.load_default_certs()

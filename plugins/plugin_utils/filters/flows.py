@@ -11,6 +11,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from ..inventories.hostvars import inventory_of
+from ..model.inputs import as_list
 
 #: In place of groups and networks: from anywhere.
 EVERYWHERE = "everywhere"
@@ -82,7 +83,7 @@ class Inventory:
         The inventory alone says so, never facts: a run that leaves hosts out must find the same.
         """
         inventory = inventory_of(self.groups, self.hostvars)
-        for name in inventory.setting(host, "firewall_addresses") or [inventory.internal_address(host)]:
+        for name in as_list(inventory.setting(host, "firewall_addresses") or [inventory.internal_address(host)]):
             yield from self.addresses(name)
 
     def addresses(self, name: str) -> Sequence[Network]:

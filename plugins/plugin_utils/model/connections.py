@@ -9,6 +9,7 @@ from fnmatch import fnmatch
 from typing import Any, ClassVar
 from urllib.parse import urlsplit
 
+from .inputs import as_list
 from .section import Section, derived
 from .topology import Inventory
 
@@ -60,7 +61,7 @@ def broker_aliases(urls: Iterable[str], inventory: Inventory, any_rabbitmq: bool
     """Return `host:port` for each server in custom URLs whose name is in the certificate of one of the inventory's brokers."""
 
     def certificate_names(host: str) -> list[str]:
-        given = [name for variable in ("pki_names", "pki_addresses") for name in inventory.setting(host, variable) or ()]
+        given = [name for variable in ("pki_names", "pki_addresses") for name in as_list(inventory.setting(host, variable) or ())]
         own = (host, inventory.address(host)[0], inventory.internal_address(host))
         return [str(name).lower() for name in (*own, "localhost", "127.0.0.1", "::1", *given)]
 

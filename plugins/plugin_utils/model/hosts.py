@@ -8,6 +8,7 @@ from typing import Any
 
 from ..values.addresses import compressed
 from ..values.certificates import certificate_profile
+from . import certificate_needs
 from .application.release import digest
 from .inputs import unique
 from .section import Section, derived
@@ -104,11 +105,40 @@ class Pki(Section):
         return Certificate(text("pki_client_certificate_file"), text("pki_client_key_file"), text("pki_client_group"), profile, present)
 
     @derived
+    def required_names(self) -> list[str]:
+        """The names that a certificate from another issuer must have."""
+        return unique(name for name, _ in certificate_needs.server_names(self.model, self.settings))
+
+    @derived
+    def purposes(self) -> dict[str, list[str]]:
+        """The extended key usages that the `host` and `client` certificates must allow."""
+        if self.settings.switch("pki_private_ca"):
+            return {"host": [certificate_needs.SERVER, certificate_needs.CLIENT], "client": [certificate_needs.CLIENT]}
+        needs = {"host": certificate_needs.server_purposes, "client": certificate_needs.client_purposes}
+        return {kind: unique(purpose for purpose, _ in found(self.model, self.settings)) for kind, found in needs.items()}
+
+    @derived
+    def advice(self) -> dict[str, str]:
+        """Why the `host` and `client` certificates need the names and purposes that the preflight has found missing."""
+        model, settings, probe = self.model, self.settings, self.model.probe.optional
+        of_host = [*certificate_needs.server_names(model, settings), *certificate_needs.server_purposes(model, settings)]
+        of_client = certificate_needs.client_purposes(model, settings)
+        return {
+            "host": "".join(f". {reason}" for need, reason in of_host if need in probe.certificate_lacks),
+            "client": "".join(f". {reason}" for need, reason in of_client if need in probe.client_certificate_lacks),
+        }
+
+    @derived
     def loaded(self) -> dict[str, Any]:
         """Options of the module _load_certificates. Only another issuer's renewal can lose a name or change a key's permissions."""
-        settings, model, is_foreign = self.settings, self.model, not self.settings.switch("pki_private_ca")
+        model, is_foreign = self.model, not self.settings.switch("pki_private_ca")
         pairs = {
-            kind: {"certificate": one.certificate, "key": one.key, "group": one.group if is_foreign else None}
+            kind: {
+                "certificate": one.certificate,
+                "key": one.key,
+                "group": one.group if is_foreign else None,
+                "purposes": self.purposes[kind],
+            }
             for kind, one in (("host", self.host), ("client", self.client))
         }
         proxies = [
@@ -117,7 +147,7 @@ class Pki(Section):
         ]
         return {
             **pairs,
-            "names": [settings.host, *filter(None, settings.items("site_certificate_names"))] if is_foreign else [],
+            "names": self.required_names if is_foreign else [],
             "units": [*proxies, *model.log_forwarder.units, *(exporter.unit for exporter in model.exporters.here)],
         }
 

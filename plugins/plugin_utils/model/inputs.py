@@ -95,7 +95,7 @@ class Settings:
         return str(self.value(name)).lower() in ("true", "yes", "on", "1")
 
     def items(self, *path: str, default: list[Any] = _REQUIRED, host: str | None = None) -> list[Any]:
-        return list(self.value(*path, default=default, host=host))
+        return as_list(self.value(*path, default=default, host=host))
 
     def mapping(self, *path: str, default: dict[str, Any] = _REQUIRED, host: str | None = None) -> dict[str, Any]:
         return dict(self.value(*path, default=default, host=host))
@@ -132,6 +132,11 @@ class Settings:
     def of_host(self, host: str, name: str) -> Any:
         """Return the value that the inventory sets for a host; None if it sets none."""
         return self.inputs.read((name,), host) if self.inputs.is_set(name, host) else None
+
+
+def as_list(value: Any) -> list[Any]:
+    """Return a value as a list. A string that is not empty stands for a list with one entry."""
+    return [value] if value and isinstance(value, str) else list(value)
 
 
 def as_number(value: Any) -> int:

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import itertools
 import re
+from collections import Counter
 from dataclasses import dataclass
 from typing import Any
 
+from ..foreign_variables import reserved_rabbitmq_settings
 from ..values.addresses import endpoints, local_address
 from .accounts import Account, Login, Secret, merged
 from .dns import is_name
 from .inputs import Port, as_number, unique
 from .network import Flow
 from .probe import Probe
-from .rabbitmq_definitions import MARK, Limits, Vhost, definitions
+from .rabbitmq_definitions import MARK, Limits, Vhost, custom_definitions, definitions, is_custom, tags
 from .section import Section, derived
 
 #: A node is upgraded from one series to the next while the others run (rabbitmq.com/docs/upgrade).
@@ -77,14 +79,21 @@ class Rabbitmq(Section):
         return endpoints(self.group_addresses, self.settings.port("rabbitmq_port"))
 
     @derived
-    def node_address(self) -> str:
-        """The address at which the other nodes reach this node. A name stays if it stands for no usable address of this host."""
+    def own_address(self) -> str:
+        """The address at which other hosts reach this node. A name stays if it stands for no usable address of this host."""
         dns, address = self.model.dns, self.settings.text("rabbitmq_address")
         return own[0] if (own := dns.own_addresses(address)) and address in dns.resolved else address
 
     @derived
+    def node_address(self) -> str:
+        """The address at which the other nodes and the commands reach this node."""
+        return "127.0.0.1" if self.is_isolated else self.own_address
+
+    @derived
     def node_addresses(self) -> list[str]:
         """The same for all nodes."""
+        if self.is_isolated:
+            return [self.node_address]
         return [
             (self.node_address if host == self.settings.host else self.model.dns.resolved.get(address, [address])[0])
             if is_name(address)
@@ -105,6 +114,15 @@ class Rabbitmq(Section):
     def is_address(self) -> str:
         """A pattern for the addresses that go into Erlang's own host table (inetrc.j2)."""
         return ".*:" if self.ipv6 else "([0-9]+[.]){3}[0-9]+$"
+
+    @derived
+    def is_isolated(self) -> bool:
+        """Whether Erlang's distribution stays on the loopback address, without TLS.
+
+        A single node's only peers are its commands. A team's certificate need not have the name and the purpose that they would verify.
+        """
+        is_single = len(self.nodes) == 1 and not self.settings.switch("pki_private_ca")
+        return is_single and bool(self.model.probe.optional.rabbitmq_certificate_lacks)
 
     @derived
     def resolved_names(self) -> list[str]:
@@ -131,7 +149,7 @@ class Rabbitmq(Section):
     @derived
     def metrics_address(self) -> str:
         """The listen address of the metrics with TLS. Behind NAT, the node's name is no address of the host."""
-        return (self.listen_addresses or ["127.0.0.1"])[-1] if is_name(self.node_address) else self.node_address
+        return (self.listen_addresses or ["127.0.0.1"])[-1] if is_name(self.own_address) else self.own_address
 
     # Ports
 
@@ -196,7 +214,44 @@ class Rabbitmq(Section):
         limits = Limits(**{name: as_number(settings.value(f"rabbitmq_{name}")) for name in Limits.__dataclass_fields__})
         return definitions(vhosts, self.users, limits, settings.flag("rabbitmq_earlier_clients"))
 
+    @derived
+    def custom(self) -> dict[str, list[dict[str, Any]]]:
+        """The vhosts, permissions and policies that the inventory defines freely."""
+        vhosts = [name for name in map(str, self.settings.items("rabbitmq_vhosts")) if name not in self.application_names]
+        return custom_definitions(vhosts, self.users, self.settings.items("rabbitmq_policies"))
+
+    @derived
+    def custom_vhosts(self) -> list[str]:
+        return [vhost["name"] for vhost in self.custom["vhosts"]]
+
+    @derived
+    def repeated_definitions(self) -> dict[str, list[str]]:
+        """The custom `permissions` and `policies` that are defined more than once."""
+        counts = {
+            kind: Counter(f"{item[key]} in {item['vhost']}" for item in self.custom[kind])
+            for kind, key in (("permissions", "user"), ("policies", "name"))
+        }
+        return {kind: [name for name, count in found.items() if count > 1] for kind, found in counts.items()}
+
+    @derived
+    def ambiguous_users(self) -> list[str]:
+        """The users that have both a purpose, as all built-in users do, and their own tags or permissions."""
+        return [user["name"] for user in self.users if is_custom(user) and (user.get("purpose") or user.get("application"))]
+
+    @derived
+    def users_without_access(self) -> list[str]:
+        """The entries of `rabbitmq_users` that get neither a permission in any vhost nor a tag for the management API."""
+        permissions = self.definitions["permissions"] + self.custom["permissions"]
+        allowed = {item["user"] for item in permissions if {item["configure"], item["write"], item["read"]} - {"", "^$"}}
+        listed = {user["name"] for user in self.settings.items("rabbitmq_users")}
+        return [user["name"] for user in self.users if user["name"] in listed - allowed and not tags(user)]
+
     # Files
+
+    @derived
+    def reserved_settings(self) -> dict[str, str]:
+        """The entries of `rabbitmq_settings` that the role manages, each with advice."""
+        return reserved_rabbitmq_settings(map(str, self.settings.mapping("rabbitmq_settings")))
 
     @derived
     def own_files(self) -> list[str]:

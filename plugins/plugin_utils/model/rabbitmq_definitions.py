@@ -6,12 +6,13 @@ kombu/transport/native_delayed_delivery.py.
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from ...module_utils.formats import layout
-from .accounts import Login
+from .accounts import Login, of_purpose
 
 Entry = dict[str, Any]
 
@@ -19,6 +20,8 @@ Entry = dict[str, Any]
 MARK = "celery-platform"
 #: The tags of users by their purpose. They apply to the management API.
 TAGS = {"administrator": ["administrator"], "monitoring": ["monitoring"], "producer": [], "worker": []}
+#: The keys of a user's permissions in one vhost, with the defaults of community.rabbitmq.rabbitmq_user.
+PERMISSION = {"vhost": "/", "configure_priv": "^$", "write_priv": "^$", "read_priv": "^$"}
 #: The deliveries after which a message is a dead letter. Workers count the runs themselves and give up far sooner. This limit is for a
 #: message that a worker holds without running it, each time that the worker is killed.
 DELIVERY_LIMIT = 100
@@ -94,6 +97,47 @@ def definitions(vhosts: Sequence[Vhost], users: Sequence[Login], limits: Limits,
     return found
 
 
+def is_custom(user: Login) -> bool:
+    """Return whether the inventory lists a user's tags or permissions, which otherwise follow from its purpose."""
+    return any(user.get(key) is not None for key in ("tags", "permissions", *PERMISSION))
+
+
+def custom_definitions(vhosts: Sequence[str], users: Sequence[Login], policies: Sequence[Entry]) -> dict[str, list[Entry]]:
+    """Return the option `custom` of the module rabbitmq_definitions. The role's nodes have no vhost / until something needs it."""
+    permissions = [
+        {"user": user["name"]} | {key.removesuffix("_priv"): _text(entry, key, default) for key, default in PERMISSION.items()}
+        for user in users
+        for entry in [*([user] if any(user.get(key) is not None for key in PERMISSION) else []), *(user.get("permissions") or ())]
+    ]
+    rules = [
+        {
+            "vhost": _text(policy, "vhost", "/"),
+            "name": str(policy["name"]),
+            "pattern": str(policy["pattern"]),
+            "apply-to": _text(policy, "apply_to", "all"),
+            "priority": int(policy.get("priority") or 0),
+            "definition": policy.get("definition") or policy.get("tags") or {},
+        }
+        for policy in policies
+    ]
+    names = list(dict.fromkeys([*vhosts, *(item["vhost"] for item in permissions + rules if item["vhost"] == "/")]))
+    everything = dict.fromkeys(("configure", "write", "read"), ".*")
+    permissions += [{"user": user["name"], "vhost": name} | everything for user in of_purpose(users, "administrator") for name in names]
+    return {"vhosts": [{"name": name} for name in names], "permissions": permissions, "policies": rules}
+
+
+def tags(user: Login) -> list[str]:
+    """Return a user's tags. community.rabbitmq separates them with commas."""
+    if not is_custom(user):
+        return TAGS[_purpose(user)]
+    given = user.get("tags") or []
+    return [str(tag).strip() for tag in (given.split(",") if isinstance(given, str) else given)]
+
+
+def _text(entry: Entry, key: str, default: str) -> str:
+    return default if entry.get(key) is None else str(entry[key])
+
+
 def _any_of(patterns: Iterable[str]) -> str:
     return f"^({'|'.join(patterns)})$"
 
@@ -104,10 +148,10 @@ def _purpose(user: Login) -> str:
 
 def _user(user: Login, limits: Limits) -> Entry:
     # An administrator must always be able to connect.
-    connections, channels = (-1, -1) if _purpose(user) == "administrator" else (limits.user_connections, limits.user_channels)
+    connections, channels = (-1, -1) if "administrator" in tags(user) else (limits.user_connections, limits.user_channels)
     return {
         "name": user["name"],
-        "tags": [MARK, *TAGS[_purpose(user)]],
+        "tags": [MARK, *tags(user)],
         "limits": {"max-connections": connections, "max-channels": channels},
     }
 
@@ -133,7 +177,7 @@ def _permissions(vhosts: Sequence[Vhost], users: Sequence[Login], earlier: bool)
             "monitoring": (_any_of(WATCHED), _any_of(WATCHED), _any_of([*EVENT_EXCHANGES, *WATCHED])),
             "administrator": (".*", ".*", ".*"),
         }
-        for user in users:
+        for user in itertools.filterfalse(is_custom, users):
             purpose = _purpose(user)
             application = user.get("application") or (vhost if purpose == "monitoring" else vhosts[0]).name
             if purpose == "administrator" or application == vhost.name:

@@ -8,6 +8,7 @@ import os.path
 from dataclasses import dataclass, replace
 from typing import Any
 
+from ..foreign_variables import reserved_redis_settings
 from ..values.addresses import endpoint, endpoints, local_address
 from . import redis_acl
 from .accounts import Account, Login, Secret, merged, of_purpose
@@ -98,6 +99,11 @@ class Redis(Section):
     @derived
     def state_of_other(self) -> str:
         return f"/var/lib/{self.other}/state.conf"
+
+    @derived
+    def reserved_settings(self) -> dict[str, str]:
+        """The entries of `redis_settings` that the role manages, each with advice."""
+        return reserved_redis_settings(map(str, self.settings.mapping("redis_settings")))
 
     # What the preflight found
 
@@ -254,6 +260,13 @@ class Redis(Section):
     def tls_files(self) -> dict[str, str]:
         names = ("ca", "certificate", "key") if self.settings.flag("redis_tls") else ()
         return {name: self.settings.text(f"pki_{name}_file") for name in names}
+
+    @derived
+    def tls_auth_clients(self) -> str:
+        """The value of Redis's directive. With `no`, a server does not request a certificate, so an unsuitable one does no harm."""
+        if self.settings.text("redis_tls_client_certificates") == "required":
+            return "yes"
+        return "optional" if self.replicated else "no"
 
     @derived
     def local_address(self) -> str:
@@ -447,6 +460,8 @@ class RedisSentinel(Section):
     def fingerprint(self) -> str:
         """A digest of the settings that need a restart."""
         values = [self.binds, self.settings.number("redis_sentinel_port"), self.model.redis.tls_files]
+        # The default adds nothing, so that an upgrade restarts no Sentinel.
+        values += {self.model.redis.tls_auth_clients} - {"yes"}
         return hashlib.sha1(json.dumps(values).encode(), usedforsecurity=False).hexdigest()
 
     @derived

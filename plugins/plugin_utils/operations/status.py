@@ -125,7 +125,11 @@ def _second_calls(
     if not settings.in_group("celery_alias"):
         expected, node = as_data(model.host_checks.expected), model.rabbitmq.node if settings.in_group("rabbitmq") else None
         servers, table = json.dumps(expected.pop("servers")), model.firewall.table if model.firewall.unit in expected["units"] else None
-        yield "health", _module("_health", servers=servers, expected=expected, node=node, firewall=table, sent=time.time())
+        purposes = model.pki.purposes if expected["pki"] else {}
+        yield (
+            "health",
+            _module("_health", servers=servers, expected=expected, node=node, firewall=table, purposes=purposes, sent=time.time()),
+        )
     if own := [survey for survey in surveys if host.name in survey["hosts"]]:
         yield "stored tasks", _module("stored_data", surveys=own, mark=host.model.rabbitmq.mark, **_brokers(host))
     if host.settings.is_defined("migrate_broker_url") and host.model.migration.is_host:

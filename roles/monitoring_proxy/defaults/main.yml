@@ -21,5 +21,5 @@ monitoring_proxy_sources: []
 monitoring_proxy_flows:
   - name: monitoring proxy
     port: "{{ monitoring_proxy_port }}"
-    from: "{{ monitoring_proxy_sources }}"
+    from: "{{ [monitoring_proxy_sources] | flatten }}"
     to: [celery_flower, monitoring]

@@ -3,9 +3,8 @@ controller_packages: [cryptography]
 probes:
   - name: host
     module: probe_host
-    when: pki_private_ca | bool
     arguments:
-      packages: [python3-cryptography]
+      packages: "{{ ['python3-cryptography'] if pki_private_ca | bool else [] }}"
       paths: ["{{ pki_client_key_file }}", "{{ pki_directory }}"]
   - name: pki_foreign_files
     module: pki_foreign_files
@@ -22,9 +21,14 @@ probes:
       certificate: "{{ pki_certificate_file }}"
       key: "{{ pki_key_file }}"
       ca: "{{ pki_ca_file }}"
-      names: "{{ [inventory_hostname] + pki_names + (site_certificate_names | select) + pki_addresses }}"
+      names: "{{ __pki.required_names }}"
+      purposes: "{{ __pki.purposes.host }}"
       group: "{{ pki_group }}"
-      client: {certificate: "{{ pki_client_certificate_file }}", key: "{{ pki_client_key_file }}", group: "{{ pki_client_group }}"}
+      client:
+        certificate: "{{ pki_client_certificate_file }}"
+        key: "{{ pki_client_key_file }}"
+        group: "{{ pki_client_group }}"
+        purposes: "{{ __pki.purposes.client }}"
 rules:
   - variable: pki_private_ca
     that: not pki_private_ca or __pki.foreign_files | length == 0
@@ -40,9 +44,7 @@ rules:
     that: pki_private_ca or 'certificate' not in __probe.certificate_problems
     problem: >-
       is invalid: {{ __probe.certificate_problems.certificate }}
-    allowed: >-
-      a certificate file on the host. The certificate must be signed by a CA in pki_ca_file, be currently valid, allow server and client
-      authentication, and include {{ ([inventory_hostname] + pki_names + (site_certificate_names | select) + pki_addresses) | join(', ') }}
+    allowed: a current certificate from a CA in pki_ca_file, followed by any intermediate certificates{{ __pki.advice.host }}
   - variable: pki_key_file
     that: pki_private_ca or 'key' not in __probe.certificate_problems
     problem: >-
@@ -50,14 +52,19 @@ rules:
     allowed: >-
       a file on the host that contains the unencrypted key of pki_certificate_file. It must be readable by pki_group, but not by other users
   - variable: pki_client_certificate_file
-    that: pki_private_ca or 'certificate' not in __probe.client_certificate_problems
+    # By default, clients use the servers' files, whose problems are reported above.
+    that: >-
+      pki_private_ca or 'certificate' not in __probe.client_certificate_problems
+      or __probe.client_certificate_problems.certificate == __probe.certificate_problems.certificate | default('')
     problem: >-
       is invalid: {{ __probe.client_certificate_problems.certificate }}
     allowed: >-
-      a certificate file on the host. The certificate must be signed by a CA in pki_ca_file, be currently valid, and allow client
-      authentication
+      a current certificate from a CA in pki_ca_file, with its key in pki_client_key_file. The default is
+      pki_certificate_file{{ __pki.advice.client }}
   - variable: pki_client_key_file
-    that: pki_private_ca or 'key' not in __probe.client_certificate_problems
+    that: >-
+      pki_private_ca or 'key' not in __probe.client_certificate_problems
+      or __probe.client_certificate_problems.key == __probe.certificate_problems.key | default('')
     problem: >-
       is invalid: {{ __probe.client_certificate_problems.key }}
     allowed: >-

@@ -11,11 +11,13 @@ rabbitmq_host: "{{ inventory_hostname_short | lower }}"
 rabbitmq_node_name: rabbit
 # Minimum number of RabbitMQ hosts. A quorum queue needs three nodes to survive the loss of one. Set this to 1 to allow a single host.
 rabbitmq_minimum_nodes: 3
-# Whether client and inter-node connections require mutual TLS, with certificates from the pki role. Enabled by default if RabbitMQ and its
-# clients span more than one host.
+# Whether client and inter-node connections require TLS, with certificates from the pki role. Enabled by default if RabbitMQ and its clients
+# span more than one host.
 rabbitmq_tls: "{{ __rabbitmq.for_others }}"
 # Additional name in the certificate of every node, for clients that can verify only one name. An empty value adds no name.
 rabbitmq_tls_name: rabbitmq.internal
+# With `optional`, AMQP clients need only TLS and a password. The nodes of a cluster always use mutual TLS. Choices: required, optional.
+rabbitmq_tls_client_certificates: required
 # Addresses on which RabbitMQ listens for clients. Defaults to 127.0.0.1 and, with TLS, `rabbitmq_address`.
 rabbitmq_bind: "{{ ['127.0.0.1'] + ([rabbitmq_address] if rabbitmq_tls or __rabbitmq.for_others else []) }}"
 # TCP port for AMQP clients. Defaults to 5671 with TLS, and to 5672 without TLS.
@@ -40,11 +42,29 @@ rabbitmq_applications: "{{ __rabbitmq.applications }}"
 #   name: User name. Required.
 #   password: The user's password, at least 24 characters. For a user that has its own password variable, defaults to that variable.
 #   purpose: Purpose of the user, which determines its permissions. An administrator has all permissions, and a worker has those that
-#     workers and beat need. A producer can only send tasks. A monitoring user can only receive events and inspect workers. Choices:
-#     administrator, worker, producer, monitoring.
+#     workers and beat need. A producer can only send tasks. A monitoring user can only receive events and inspect workers. Defaults to
+#     `worker`, unless the user has tags or permissions. Choices: administrator, worker, producer, monitoring.
 #   application: Application whose vhost the user can access. Defaults to the first entry of `rabbitmq_applications`, or to all applications
 #     for a monitoring user.
+#   tags: Tags for the management API, such as `monitoring`. Not together with `purpose`.
+#   vhost: Vhost in which the following three patterns apply. Defaults to `/`. Not together with `purpose`.
+#   configure_priv: Regular expression for the queues and exchanges that the user can declare and delete. Defaults to none.
+#   write_priv: Regular expression for the queues and exchanges that the user can publish to or bind. Defaults to none.
+#   read_priv: Regular expression for the queues and exchanges that the user can consume or bind from. Defaults to none.
+#   permissions: Permissions in several vhosts, each with the keys `vhost`, `configure_priv`, `write_priv` and `read_priv`.
 rabbitmq_users: []
+# Additional vhosts, whose clients declare their own exchanges and queues. The vhost `/` is created when it is used.
+rabbitmq_vhosts: []
+# Policies in the vhosts of `rabbitmq_vhosts` or in `/`.
+#   name: Name of the policy. Required.
+#   vhost: Vhost of the policy.
+#   pattern: Regular expression for the names of the queues or exchanges. Required.
+#   definition: The policy's keys and values, such as `max-length`.
+#   tags: The same as `definition`, under its name in community.rabbitmq.
+#   apply_to: Kind of objects that the policy applies to. The last three need RabbitMQ 3.12. Choices: all, exchanges, queues,
+#     classic_queues, quorum_queues, streams.
+#   priority: Of several matching policies, only the one with the highest priority applies.
+rabbitmq_policies: []
 # Maximum number of connections to an application's vhost across all nodes, or -1 for no limit.
 rabbitmq_vhost_connections: 10000
 # Maximum number of queues in an application's vhost, including event, control and reply queues, or -1 for no limit.

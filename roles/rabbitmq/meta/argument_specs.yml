@@ -29,9 +29,14 @@ argument_specs:
         default: 3
       rabbitmq_tls:
         description: >-
-          Whether client and inter-node connections require mutual TLS, with certificates from the pki role. Enabled by default if
+          Whether client and inter-node connections require TLS, with certificates from the pki role. Enabled by default if
           RabbitMQ and its clients span more than one host.
         type: bool
+      rabbitmq_tls_client_certificates:
+        description: With C(optional), AMQP clients need only TLS and a password. The nodes of a cluster always use mutual TLS.
+        type: str
+        choices: [required, optional]
+        default: required
       rabbitmq_tls_name:
         description: >-
           Additional name in the certificate of every node, for clients that can verify only one name. An empty value adds no name.
@@ -102,14 +107,77 @@ argument_specs:
             description: >-
               Purpose of the user, which determines its permissions. An administrator has all permissions, and a worker has those that
               workers and beat need. A producer can only send tasks. A monitoring user can only receive events and inspect workers.
+              Defaults to C(worker), unless the user has tags or permissions.
             type: str
             choices: [administrator, worker, producer, monitoring]
-            default: worker
           application:
             description: >-
               Application whose vhost the user can access. Defaults to the first entry of C(rabbitmq_applications), or to all applications
               for a monitoring user.
             type: str
+          tags:
+            description: Tags for the management API, such as C(monitoring). Not together with C(purpose).
+            type: list
+            elements: str
+          vhost:
+            description: Vhost in which the following three patterns apply. Defaults to C(/). Not together with C(purpose).
+            type: str
+          configure_priv:
+            description: Regular expression for the queues and exchanges that the user can declare and delete. Defaults to none.
+            type: str
+          write_priv:
+            description: Regular expression for the queues and exchanges that the user can publish to or bind. Defaults to none.
+            type: str
+          read_priv:
+            description: Regular expression for the queues and exchanges that the user can consume or bind from. Defaults to none.
+            type: str
+          permissions:
+            description: Permissions in several vhosts, each with the keys C(vhost), C(configure_priv), C(write_priv) and C(read_priv).
+            type: list
+            elements: dict
+            options:
+              vhost: {description: The vhost. Defaults to C(/)., type: str}
+              configure_priv: {description: As for the user., type: str}
+              write_priv: {description: As for the user., type: str}
+              read_priv: {description: As for the user., type: str}
+      rabbitmq_vhosts:
+        description: Additional vhosts, whose clients declare their own exchanges and queues. The vhost C(/) is created when it is used.
+        type: list
+        elements: str
+        default: []
+      rabbitmq_policies:
+        description: Policies in the vhosts of C(rabbitmq_vhosts) or in C(/).
+        type: list
+        elements: dict
+        default: []
+        options:
+          name:
+            description: Name of the policy.
+            type: str
+            required: true
+          vhost:
+            description: Vhost of the policy.
+            type: str
+            default: /
+          pattern:
+            description: Regular expression for the names of the queues or exchanges.
+            type: str
+            required: true
+          definition:
+            description: The policy's keys and values, such as C(max-length).
+            type: dict
+          tags:
+            description: The same as C(definition), under its name in community.rabbitmq.
+            type: dict
+          apply_to:
+            description: Kind of objects that the policy applies to. The last three need RabbitMQ 3.12.
+            type: str
+            choices: [all, exchanges, queues, classic_queues, quorum_queues, streams]
+            default: all
+          priority:
+            description: Of several matching policies, only the one with the highest priority applies.
+            type: int
+            default: 0
       rabbitmq_dead_letters_expire:
         description: >-
           Seconds to keep each application's dead letters. Defaults to C(dead_letters_expire) in C(celery_app_settings), or else 90 days.

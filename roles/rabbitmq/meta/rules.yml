@@ -3,7 +3,7 @@ probes:
   - name: host
     module: probe_host
     arguments:
-      binds: "{{ rabbitmq_bind }}"
+      binds: "{{ [rabbitmq_bind] | flatten }}"
       disks: [{path: "{{ __rabbitmq.data }}", needed_mb: "{{ __rabbitmq_disk_needed_mb }}", service: "{{ __rabbitmq.service }}"}]
       names: "{{ __rabbitmq.resolved_names + __rabbitmq.unresolved_addresses }}"
       packages: ["{{ __rabbitmq.package }}"]
@@ -23,6 +23,14 @@ probes:
       settings: "{{ __rabbitmq_settings_text }}"
       plugins: "{{ rabbitmq_plugins }}"
       pending_files: "{{ __rabbitmq.pending_files }}"
+  - name: rabbitmq_certificate
+    module: certificate_check
+    when: rabbitmq_tls and not pki_private_ca | bool
+    arguments:
+      certificate: "{{ pki_certificate_file }}"
+      key: "{{ pki_key_file }}"
+      ca: "{{ pki_ca_file }}"
+      names: ["{{ rabbitmq_host }}"]
 warnings:
   - that: not __rabbitmq.checked.unused | default([])
     text: >-
@@ -31,6 +39,10 @@ warnings:
     text: >-
       A RabbitMQ cluster of {{ __rabbitmq.nodes | length }} nodes tolerates no more failures than a cluster of {{ __rabbitmq.nodes | length
       - 1 }}, and stops completely if a network partition splits it in half. Use an odd number of nodes.
+  - that: __rabbitmq.users_without_access | length == 0
+    text: >-
+      These rabbitmq_users cannot use any vhost: {{ __rabbitmq.users_without_access | join(', ') }}. Set their vhost, configure_priv,
+      write_priv and read_priv. A user without these keys gets permissions only in the vhosts of rabbitmq_applications.
 rules:
   - variable: group rabbitmq
     that: __rabbitmq.nodes | length >= rabbitmq_minimum_nodes
@@ -159,9 +171,37 @@ rules:
     found: rabbitmq_users | selectattr('application', 'defined') | map(attribute='application')
       | reject('in', __rabbitmq.application_names)
     allowed: applications that are listed in rabbitmq_applications
+  - variable: rabbitmq_users
+    found: __rabbitmq.ambiguous_users
+    allowed: >-
+      tags, vhost and permissions only for users without a purpose or an application. The built-in users keep the permissions of their
+      purpose, so add a user with another name
+  - variable: rabbitmq_users
+    found: __rabbitmq.custom.permissions | map(attribute='vhost') | reject('in', __rabbitmq.custom_vhosts + __rabbitmq.application_names)
+    allowed: permissions in the vhost /, or in vhosts that are listed in rabbitmq_vhosts or rabbitmq_applications
+  - variable: rabbitmq_users
+    found: __rabbitmq.repeated_definitions.permissions
+    allowed: one set of permissions for each user and vhost
+  - variable: rabbitmq_vhosts
+    found: __rabbitmq.custom_vhosts | reject('match', '^[A-Za-z0-9_/][A-Za-z0-9_./-]*$')
+    allowed: names of letters, digits, _ . / and -, which do not start with . or -
+  - variable: rabbitmq_policies
+    found: __rabbitmq.custom.policies | map(attribute='vhost') | reject('in', __rabbitmq.custom_vhosts)
+    allowed: >-
+      policies in the vhost /, or in vhosts that are listed in rabbitmq_vhosts. In an application's vhost, a policy would displace the one
+      that keeps failed tasks
+  - variable: rabbitmq_policies
+    found: __rabbitmq.custom.policies | rejectattr('definition') | map(attribute='name')
+    allowed: a definition with at least one key for each policy
+  - variable: rabbitmq_policies
+    found: >-
+      __rabbitmq.repeated_definitions.policies
+      + __rabbitmq.custom.policies | map(attribute='name') | reject('match', '^(?!celery-platform)[A-Za-z0-9_][A-Za-z0-9_.-]*$')
+    allowed: names of letters, digits, _ . and -, which are unique in their vhost and do not start with celery-platform
   - variable: rabbitmq_settings
-    found: rabbitmq_settings | select('match', __rabbitmq_owned_settings)
-    allowed: settings that the role does not manage. Remove the listed settings, and use their rabbitmq_* variables instead
+    found: __rabbitmq.reserved_settings | list
+    allowed: >-
+      settings that the role does not manage. {{ __rabbitmq.reserved_settings.items() | map('join', ': ') | join('. ') }}
   - variable: rabbitmq_settings
     that: >-
       rabbitmq_settings | reject('match', '^[A-Za-z0-9_.\\\\-]+$') | length == 0 and rabbitmq_settings.values() | map('string')

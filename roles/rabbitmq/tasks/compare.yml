@@ -4,6 +4,7 @@
     node: "{{ __rabbitmq.node }}"
     mark: "{{ __rabbitmq.mark }}"
     definitions: "{{ __rabbitmq.definitions }}"
+    custom: "{{ __rabbitmq.custom }}"
     passwords: "{{ __rabbitmq.passwords }}"
   become: true
   check_mode: true
@@ -24,10 +25,17 @@
         allowed: >-
           the queue's current type and arguments, because RabbitMQ cannot change them on an existing queue. Use a different
           queue name, or empty the queue, delete it (rabbitmqctl delete_queue) and deploy again
+      - variable: rabbitmq_users
+        found: __rabbitmq_compared.invalid.permissions | default([])
+        allowed: regular expressions in configure_priv, write_priv and read_priv, such as .* for all names
+      - variable: rabbitmq_policies
+        found: __rabbitmq_compared.invalid.policies | default([])
+        allowed: policies that this version of RabbitMQ accepts. Write numbers without quotes
       - variable: site_takeover
         that: __rabbitmq_compared.clashes | length == 0
         found: __rabbitmq_compared.clashes
         allowed: >-
           names that are not already in use in RabbitMQ. For a vhost, change celery_app_name. For a queue, change its name in
-          celery_app_queues. For a user, choose a different name, or allow the deployment to replace its password and permissions:
+          celery_app_queues. For a policy, choose a different name, or remove it with rabbitmqctl clear_policy. For a user, choose a
+          different name, or allow the deployment to replace its password and permissions:
           rabbitmqctl set_user_tags <user> {{ __rabbitmq.mark }}

@@ -6,7 +6,9 @@
     create_home: false
     groups: ["{{ pki_group }}"]
     append: true
-  when: rabbitmq_tls and 'rabbitmq' not in __fresh_probe.groups[pki_group] | default([])
+  when:
+    - rabbitmq_tls and 'rabbitmq' not in __fresh_probe.groups[pki_group] | default([])
+    - not ansible_check_mode or __rabbitmq.package not in __probe.missing_packages
 
 - name: Configure an existing RabbitMQ with drop-in files
   celery_platform.stack.config_files:
@@ -54,8 +56,8 @@
       # As the package leaves it with each upgrade.
       - {path: /etc/rabbitmq/enabled_plugins, template: enabled_plugins.j2, owner: rabbitmq, group: rabbitmq}
       - {path: /etc/rabbitmq/no-definitions.json, template: no-definitions.json.j2}
-      - {path: /etc/rabbitmq/forwarding-watchdog.erl, template: forwarding-watchdog.erl.j2}
-      - {path: /etc/rabbitmq/disk-guard.erl, template: disk-guard.erl.j2}
+      - {path: /etc/rabbitmq/forwarding-watchdog.erl, template: forwarding-watchdog.erl.j2, program: true}
+      - {path: /etc/rabbitmq/disk-guard.erl, template: disk-guard.erl.j2, program: true}
       - {path: /etc/rabbitmq/check_free_space.py, source: check_free_space.py}
       # What the nodes know of each other; they need no restart for it.
       - {path: "{{ __rabbitmq_inetrc }}", template: inetrc.j2}

@@ -5,6 +5,7 @@
     node: "{{ __rabbitmq.node }}"
     mark: "{{ __rabbitmq.mark }}"
     definitions: "{{ __rabbitmq.definitions }}"
+    custom: "{{ __rabbitmq.custom }}"
     passwords: "{{ __rabbitmq.passwords }}"
   register: __rabbitmq_defined
   run_once: true

@@ -6,11 +6,6 @@ __rabbitmq_nodes_file: /etc/rabbitmq/conf.d/nodes.conf
 __rabbitmq_epmd_drop_in: /etc/systemd/system/epmd.socket.d/celery-platform.conf
 __rabbitmq_settings_text: "{{ lookup('ansible.builtin.template', role_path | dirname ~ '/rabbitmq/templates/rabbitmq.conf.j2',
   template_vars={'ansible_managed': 'Ansible managed'}) }}"
-# What rabbitmq_settings may not set: it has a variable, or the promises stand on it.
-__rabbitmq_owned_prefixes:
-  [listeners, ssl_options, management, prometheus, default_user, default_pass, definitions, load_definitions, cluster_formation,
-   cluster_partition_handling, consumer_timeout, total_memory_available, vm_memory_high_watermark, disk_free_limit, log]
-__rabbitmq_owned_settings: "^({{ __rabbitmq_owned_prefixes | join('|') }})([._]|$)"
 # What a value in rabbitmq.conf can be.
 __rabbitmq_is_value: '^(?![\s''])((?!\$\()[^#\u0100-\U0010ffff])+(?<!\s)$'
 # Seconds to wait until no quorum queue needs a node that is to be restarted.

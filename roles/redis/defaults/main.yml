@@ -12,9 +12,12 @@ redis_address: "{{ site_internal_address }}"
 redis_bind: "{{ ['127.0.0.1'] + ([redis_address] if redis_tls or __redis.for_others else []) }}"
 # TCP port of Redis, 1 to 65535.
 redis_port: 6379
-# Whether all Redis connections require mutual TLS, with certificates from the pki role. Enabled by default if Redis and its clients span
-# more than one host.
+# Whether all Redis connections require TLS, with certificates from the pki role. Enabled by default if Redis and its clients span more than
+# one host.
 redis_tls: "{{ __redis.for_others }}"
+# With `optional`, clients of Redis and Sentinel need only TLS and a password. Replicas and Sentinels still present their certificates,
+# which are verified. Choices: required, optional.
+redis_tls_client_certificates: required
 # Password of the Redis administrator, the user `default`. At least 24 characters. Store it in the vault. Required.
 # redis_requirepass:
 # Previous value of `redis_requirepass`, which Redis also accepts during a password change.

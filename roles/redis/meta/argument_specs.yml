@@ -35,9 +35,16 @@ argument_specs:
         required: true
       redis_tls:
         description: >-
-          Whether all Redis connections require mutual TLS, with certificates from the pki role. Enabled by default if Redis and its
+          Whether all Redis connections require TLS, with certificates from the pki role. Enabled by default if Redis and its
           clients span more than one host.
         type: bool
+      redis_tls_client_certificates:
+        description: >-
+          With C(optional), clients of Redis and Sentinel need only TLS and a password. Replicas and Sentinels still present their
+          certificates, which are verified.
+        type: str
+        choices: [required, optional]
+        default: required
       redis_previous_requirepass:
         description: Previous value of C(redis_requirepass), which Redis also accepts during a password change.
         type: str

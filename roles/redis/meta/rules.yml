@@ -4,7 +4,7 @@ probes:
     module: probe_host
     arguments:
       # One with a minus need not be there.
-      binds: "{{ redis_bind | reject('search', '^-|[*]') }}"
+      binds: "{{ [redis_bind] | flatten | reject('search', '^-|[*]') }}"
       disks:
         - path: "{{ __redis.data }}"
           needed_mb: "{{ [256, 3 * redis_disk_reserve_mb | int] | max }}"
@@ -27,7 +27,7 @@ probes:
       state: "{{ __redis.state }}"
       acl: "{{ __redis.acl_choices }}"
       users: "{{ __redis.users | map(attribute='name') }}"
-      bind: "{{ redis_bind }}"
+      bind: "{{ [redis_bind] | flatten }}"
       maxmemory: "{{ redis_maxmemory | celery_platform.stack.native_size('redis') }}"
       replicated: "{{ __redis.replicated }}"
       cache: "{{ {'service': __redis.cache_service, 'config': __redis.cache_config, 'acl': __redis.cache_acl}
@@ -163,10 +163,9 @@ rules:
     that: not __redis.replicated or __redis.sentinel_user is truthy
     allowed: a password for the Sentinels. It is required because the group redis has several hosts
   - variable: redis_settings
-    found: redis_settings | select('in', __redis_owned_settings)
+    found: __redis.reserved_settings | list
     allowed: >-
-      settings that the role does not manage. Use the matching redis_* variables instead. In place of user and rename-command, restrict
-      commands with redis_users
+      settings that the role does not manage. {{ __redis.reserved_settings.items() | map('join', ': ') | join('. ') }}
   - variable: redis_settings
     that: >-
       redis_settings | reject('match', '^[a-z0-9-]+$') | length == 0 and redis_settings.values() | map('string')

@@ -2,7 +2,7 @@
 - name: Configure Redis
   celery_platform.stack.config_files:
     # A new host has no configuration to return to: Debian's would run without a password.
-    transaction: "{{ 'redis' if __redis_prepared.configured else omit }}"
+    transaction: "{{ 'redis' if __redis_prepared.configured | default(false) else omit }}"
     files:
       - {path: "{{ __redis_scripts }}", source: host}
       - {path: "{{ __redis.config }}", template: celery-platform.conf.j2, group: "{{ redis_implementation }}", mode: "0640"}

@@ -6,7 +6,8 @@
     apply:
       tags: [always]
   vars:
-    common_roles: [redis]
+    # What a team's own certificate needs depends on this role, so it is checked here too.
+    common_roles: "{{ ['redis'] + (['pki'] if 'pki' in group_names and not pki_private_ca | bool else []) }}"
   when: __common_packages is not defined or 'redis' not in __probe.roles
   tags: [redis, redis_preflight, redis_install, "{{ __site_covered | default([]) }}"]
 
@@ -15,6 +16,14 @@
   celery_platform.stack._secret_history: {roles: [redis]}
   when: "'redis' not in __common_secrets.unchanged | default([])"
   tags: [redis, redis_configure, redis_start, "{{ __site_covered | default([]) }}"]
+
+- name: Show the files that a new Redis would get
+  ansible.builtin.include_tasks:
+    file: configure.yml
+    apply:
+      tags: [always]
+  when: ansible_check_mode and __redis.package in __probe.missing_packages
+  tags: [redis, redis_configure]
 
 # A check on a bare host ends here: what follows needs the package's user and folders.
 - name: Configure and run Redis

@@ -6,13 +6,6 @@ __redis_python: /usr/bin/python3 -BES
 __redis_guard_settings: /etc/celery-platform-redis-guard.json
 __redis_group_has_cache: "{{ __redis.has_cache or __exporters.cache_hosts | length > 0 }}"
 __redis_unprefixed_users: "{{ redis_users | selectattr('prefix', 'defined') | selectattr('prefix', 'eq', '') }}"
-# What redis_settings may not set: it has a variable, or the broker's promises stand on it.
-__redis_owned_settings:
-  [bind, port, requirepass, aclfile, appendonly, appendfsync, save, maxmemory, maxmemory-policy, user, rename-command, dir,
-   include, loadmodule,
-   tls-port, tls-cert-file, tls-key-file, tls-ca-cert-file, tls-replication, tls-auth-clients,
-   replicaof, slaveof, masteruser, masterauth, replica-announce-ip, replica-announce-port, min-replicas-to-write,
-   min-replicas-max-lag]
 # Words, some of them in quotes.
 __redis_is_line: '^([^"''\s]|\s|"([^"\\]|\\.)*"(?=\s|$)|''([^''\\]|\\''|\\(?!''))*''(?=\s|$))+$'
 # Encrypted, so anybody may read it there: Ansible fetches it as the user that it logs in as. Only root can write to the folder.

@@ -21,5 +21,5 @@ redis_sentinel_endpoints: "{{ __redis_sentinel.endpoints }}"
 redis_sentinel_flows:
   - name: redis-sentinel
     port: "{{ redis_sentinel_port }}"
-    from: "{{ ['redis'] + redis_client_groups }}"
+    from: "{{ ['redis', redis_client_groups] | flatten }}"
     to: [redis_sentinel]

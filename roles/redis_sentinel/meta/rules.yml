@@ -4,7 +4,7 @@ probes:
     module: probe_host
     arguments:
       packages: ["{{ __redis_sentinel.package }}"]
-      paths: ["{{ __redis_sentinel.state }}", "{{ __redis_sentinel.state_of_other }}"]
+      paths: ["{{ __redis_sentinel.state }}", "{{ __redis_sentinel.state_of_other }}", "{{ __redis_sentinel.config }}"]
       ports: ["{{ __redis_sentinel.config }}"]
 rules:
   - variable: redis_implementation

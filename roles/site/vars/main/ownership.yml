@@ -7,10 +7,10 @@ __site_claims:
       takeover: redis
       packages: ["{{ __redis.package }}"]
       data: ["{{ __redis.data }}/*.rdb", "{{ __redis.data }}/*.aof", "{{ __redis.data }}/appendonlydir/*"]
-    - {port: "{{ redis_port }}", variable: redis_port, binds: "{{ redis_bind }}", holders: ["{{ __redis.service }}"]}
+    - {port: "{{ redis_port }}", variable: redis_port, binds: "{{ [redis_bind] | flatten }}", holders: ["{{ __redis.service }}"]}
     - port: "{{ redis_cache_port }}"
       variable: redis_cache_port
-      binds: "{{ redis_bind }}"
+      binds: "{{ [redis_bind] | flatten }}"
       holders: ["{{ __redis.cache_service }}"]
       when: "{{ __redis.has_cache }}"
   redis_sentinel:
@@ -19,7 +19,7 @@ __site_claims:
       packages: ["{{ __redis_sentinel.package }}"]
     - port: "{{ redis_sentinel_port }}"
       variable: redis_sentinel_port
-      binds: "{{ redis_sentinel_bind }}"
+      binds: "{{ [redis_sentinel_bind] | flatten }}"
       holders: ["{{ __redis_sentinel.service }}"]
   rabbitmq:
     - service: "{{ __rabbitmq.service }}"
@@ -27,7 +27,10 @@ __site_claims:
       packages: ["{{ __rabbitmq.package }}"]
       data: ["{{ __rabbitmq.data }}/mnesia/*", /etc/rabbitmq/*.config, /etc/rabbitmq/rabbitmq.conf, /etc/rabbitmq/conf.d/*]
       trace: /etc/rabbitmq/no-definitions.json
-    - {port: "{{ rabbitmq_port }}", variable: rabbitmq_port, binds: "{{ rabbitmq_bind }}", holders: ["{{ __rabbitmq.service }}"]}
+    - port: "{{ rabbitmq_port }}"
+      variable: rabbitmq_port
+      binds: "{{ [rabbitmq_bind] | flatten }}"
+      holders: ["{{ __rabbitmq.service }}"]
   celery_app:
     - {account: "{{ celery_app_user }}"}
     - {account: celery-build}
@@ -80,7 +83,7 @@ __site_claims:
     - {account: celery-platform-proxy}
     - port: "{{ monitoring_proxy_port }}"
       variable: monitoring_proxy_port
-      binds: "{{ monitoring_proxy_bind }}"
+      binds: "{{ [monitoring_proxy_bind] | flatten }}"
       holders: [nginx.service, celery-platform-proxy.service]
   prometheus:
     - service: prometheus.service

@@ -1,0 +1,88 @@
+"""The names and purposes that a team's own certificates need on a host, each with the reason and a way to do without it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from .deployment import Deployment
+    from .inputs import Settings
+
+SERVER, CLIENT = "serverAuth", "clientAuth"
+#: A name or purpose, and a sentence about it.
+Need = tuple[str, str]
+
+
+def _runs(settings: Settings, broker: str) -> bool:
+    """Return whether this host runs a broker with TLS."""
+    is_member = settings.in_group(broker) or (broker == "redis" and settings.in_group("redis_sentinel"))
+    return is_member and settings.flag(f"{broker}_tls")
+
+
+def _requires_certificates(settings: Settings, broker: str) -> bool:
+    return settings.text(f"{broker}_tls_client_certificates") == "required"
+
+
+def _address(settings: Settings, variable: str, clients: str) -> Need:
+    name = settings.text(variable)
+    return name, f"{clients} to {name}. To use a name that the certificate has, set {variable}"
+
+
+def server_names(model: Deployment, settings: Settings) -> Iterator[Need]:
+    """Yield the names under which something connects to this host's services."""
+    is_monitored = bool(settings.group("monitoring"))
+    if _runs(settings, "redis"):
+        yield _address(settings, "redis_address", "Redis's clients connect")
+    if _runs(settings, "rabbitmq"):
+        shared = settings.text("rabbitmq_tls_name") if model.rabbitmq.application_names else ""
+        if shared:
+            yield shared, f"The applications verify the name {shared}. To use a name that all nodes have, set rabbitmq_tls_name"
+        if is_monitored or not shared:
+            yield _address(settings, "rabbitmq_address", "RabbitMQ's clients connect")
+        if len(settings.group("rabbitmq")) > 1:
+            name = settings.text("rabbitmq_host")
+            yield name, f"The other RabbitMQ nodes verify the name {name}, which is rabbitmq_host"
+    if is_monitored and settings.flag("exporters_tls") and "exporters" in model.site.roles:
+        yield _address(settings, "exporters_address", "Prometheus connects")
+    for variable in ("pki_names", "pki_addresses"):
+        yield from ((str(name), f"{variable} lists {name}") for name in settings.items(variable))
+    usual = {settings.text(variable) for variable in ("redis_address", "rabbitmq_host", "rabbitmq_tls_name", "exporters_address")}
+    for name in map(str, filter(None, settings.items("site_certificate_names"))):
+        if name not in usual:
+            yield name, f"site_certificate_names lists {name}"
+
+
+def server_purposes(model: Deployment, settings: Settings) -> Iterator[Need]:
+    """Yield the purposes of `pki_certificate_file`. A broker's host also presents that certificate when it connects to a broker."""
+    has_pages = "monitoring_proxy" in model.site.roles and settings.flag("monitoring_proxy_tls")
+    if has_pages or any(server_names(model, settings)):
+        yield SERVER, f"The host's servers need {SERVER}"
+    for broker, title in (("redis", "Redis"), ("rabbitmq", "RabbitMQ")):
+        if _runs(settings, broker) and len(settings.group(broker)) > 1:
+            yield (
+                CLIENT,
+                f"The {title} hosts authenticate to each other, which needs {CLIENT}. Use the private CA if yours cannot issue that",
+            )
+        elif _runs(settings, broker) and _requires_certificates(settings, broker):
+            yield (
+                CLIENT,
+                f"{title} requires client certificates, also from the role's own checks, which needs {CLIENT}. To allow clients with TLS "
+                f"and a password alone, set {broker}_tls_client_certificates: optional",
+            )
+
+
+def client_purposes(model: Deployment, settings: Settings) -> Iterator[Need]:
+    """Yield the purposes of `pki_client_certificate_file`."""
+    for broker, title in (("redis", "Redis"), ("rabbitmq", "RabbitMQ")):
+        is_client = any(map(settings.in_group, settings.items(f"{broker}_client_groups")))
+        if not (is_client and settings.group(broker) and settings.flag(f"{broker}_tls")):
+            continue
+        if broker == "redis" and model.redis.replicated:
+            yield CLIENT, f"A replicated Redis verifies the certificate that this host presents, which needs {CLIENT}"
+        elif _requires_certificates(settings, broker):
+            yield CLIENT, f"{title} requires {CLIENT} from its clients, unless you set {broker}_tls_client_certificates: optional"
+    if settings.group("monitoring") and settings.flag("exporters_tls"):
+        yield CLIENT, f"Monitoring uses mutual TLS (exporters_tls), which needs {CLIENT}"
+    if "log_forwarder" in model.site.roles and settings.flag("log_forwarder_client_certificate"):
+        yield CLIENT, f"log_forwarder_client_certificate needs {CLIENT}"
