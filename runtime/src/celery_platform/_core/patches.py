@@ -265,6 +265,14 @@ FORMAT_RECORD = Patch(
     "logging:Formatter.format", "Masks secrets in a traceback. Setting `exc_text` in advance would skip the application's own redaction."
 )
 FORMAT_EXCEPTION = Patch("logging:Formatter.formatException", "Does the same for formatters that replace `format`, as JSON formatters do.")
+TASK_RETRY = Patch(
+    "celery.app.task:Task.retry",
+    "When a task's retries are used up, Celery's error quotes its arguments. They would reach logs, events and alerts.",
+)
+REDIS_PIPELINE_ERROR = Patch(
+    "redis.client:Pipeline.annotate_exception",
+    "redis-py's error quotes a refused command, with the message or the result that it stores. Only the command's name and key are kept.",
+)
 PROCESS_DOWN = Patch(
     "celery.concurrency.asynpool:AsynPool.on_process_down",
     "Sends an alert when a pool process dies. Celery has no signal for that in the main process.",

@@ -1,19 +1,22 @@
-"""Masks task arguments and results in message headers, events and replies to `celery inspect`.
+"""Masks task arguments and results in message headers, events, replies to `celery inspect`, and the errors that Celery causes.
 
 Without encryption, headers and replies to the application's own processes still show them. `_observability/logs` masks them in logs.
-Exception messages and tracebacks are not changed, so arguments that an application puts there appear in logs and events.
+An error is masked where it is raised, because its text reaches logs, events, alerts, results and dead letters. The application's own
+errors are not changed.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+import functools
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from celery import Celery
+from celery import Celery, Task
 from celery.events.dispatcher import EventDispatcher
 from kombu.pidbox import Node
 
 from celery_platform._compat import extensions, mailbox
+from celery_platform._core import patches
 from celery_platform._core.constants import PRODUCER_REPLIES
 from celery_platform.settings import MASK, Settings
 
@@ -36,6 +39,41 @@ def install(app: Celery, settings: Settings) -> None:
     if encrypted or not settings.log_arguments:
         extensions.extend_dispatcher(app, RedactingDispatcher)
         mailbox.change(app, node_cls=RedactingNode if encrypted else MonitorRedactingNode)
+        patches.TASK_RETRY.apply(_masking_last_retry)
+        patches.REDIS_PIPELINE_ERROR.apply(_omitting_values)
+        extensions.add("backend", _RedactingBackend, app)
+
+
+def _masking_last_retry(retry: Callable[..., Any]) -> Callable[..., Any]:
+    @functools.wraps(retry)
+    def retry_and_mask(self: Task, *args: Any, **kwargs: Any) -> Any:
+        try:
+            return retry(self, *args, **kwargs)
+        except Exception as error:
+            # A task can choose the error's class, so it is recognised by its text. It keeps `task_args` and `task_kwargs`.
+            start = f"Can't retry {self.name}[{self.request.id}] args:"
+            if error.args and isinstance(error.args[0], str) and error.args[0].startswith(start):
+                error.args = (f"{start}{MASK} kwargs:{MASK}", *error.args[1:])
+            raise
+
+    return retry_and_mask
+
+
+def _omitting_values(annotate: Callable[..., None]) -> Callable[..., None]:
+    @functools.wraps(annotate)
+    def annotate_with_key(pipeline: object, exception: Exception, number: int, command: Sequence[object]) -> None:
+        annotate(pipeline, exception, number, command[:2])
+
+    return annotate_with_key
+
+
+class _RedactingBackend(extensions.Wrapper):
+    """Keeps SQLAlchemy from quoting a row in its errors. With `result_extended`, the row has the task's arguments."""
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        if hasattr(self, "ResultSession"):
+            self.engine_options.setdefault("hide_parameters", True)
 
 
 def _redacted(fields: Mapping[str, Any], names: frozenset[str]) -> dict[str, Any]:

@@ -18,8 +18,10 @@ from typing import TYPE_CHECKING, Any, ClassVar, cast
 from celery import Celery, signals
 from celery._state import get_current_worker_task
 from celery.app.task import Context
+from celery.beat import ScheduleEntry
 from celery.exceptions import SoftTimeLimitExceeded
 from celery.worker.consumer import consumer as celery_consumer
+from kombu.exceptions import DecodeError
 
 from celery_platform._compat.delayed_delivery import DELAY_PREFIX
 from celery_platform._core import patches
@@ -46,6 +48,9 @@ SHOWS_ARGUMENTS: dict[str, frozenset[int]] = {
     "Failed to cancel active request %r after connection loss": frozenset({0}),
 }
 
+#: The loggers whose records have their task arguments masked.
+LIBRARY_LOGGERS = ("celery.", "django_celery_beat.")
+
 #: The start of beat's DEBUG dump of its schedule, which has the task arguments already formatted into the message (celery.beat).
 SCHEDULE = "Current schedule:\n"
 
@@ -59,6 +64,29 @@ def _without_arguments(fields: Mapping[str, Any]) -> dict[str, Any]:
         if name in hidden:
             hidden[name] = MASK
     return hidden
+
+
+def _without_quoted_arguments(value: object) -> object:
+    """Return a replacement for a positional value of a log message, if its `repr` would show task arguments."""
+    if isinstance(value, ScheduleEntry):
+        return f"{value.task}({MASK})"
+    if isinstance(value, DecodeError):
+        # It wraps the decoder's error, which may hold the whole body.
+        return DecodeError(str(value))
+    return _without_arguments(value) if isinstance(value, dict) and not ARGUMENT_KEYS.isdisjoint(value) else value
+
+
+def _masking_entry_names(app: Celery, mask: Mask) -> Mask:
+    """Extend a mask to the names of periodic tasks. If `add_periodic_task` is given no name, it uses the call with its arguments."""
+
+    def mask_entry_names(text: str) -> str:
+        for name, entry in list((app.conf.beat_schedule or {}).items()) if "(" in text else ():
+            task = entry.get("task") if isinstance(entry, dict) else None
+            if str(name).startswith(f"{task}(") and name != f"{task}()":
+                text = text.replace(name, f"{task}({MASK})").replace(repr(name)[1:-1], f"{task}({MASK})")
+        return mask(text)
+
+    return mask_entry_names
 
 
 def task_fields(name: str, request: Context) -> dict[str, Any]:
@@ -94,7 +122,7 @@ class Record(logging.LogRecord):
     def enter(self) -> None:
         """Capture the current task and mask arguments. This is called once, in the context that creates the record."""
         self._fields = self._find_task_fields()
-        if self.name.startswith("celery.") and not self.show_arguments:
+        if self.name.startswith(LIBRARY_LOGGERS) and not self.show_arguments:
             self._hide_arguments()
         if self.detects_rewrites:
             self._digest = self._content_digest()
@@ -129,11 +157,11 @@ class Record(logging.LogRecord):
     def _hide_arguments(self) -> None:
         if isinstance(self.args, _MAPPINGS):
             self.args = _without_arguments(self.args)
-        elif self.args and str(self.msg) in SHOWS_ARGUMENTS:
-            hidden = SHOWS_ARGUMENTS[str(self.msg)]
-            self.args = tuple(MASK if position in hidden else value for position, value in enumerate(self.args))
         elif str(self.msg).startswith(SCHEDULE):
-            self.msg = SCHEDULE + MASK
+            self.msg, self.args = SCHEDULE + MASK, ()
+        elif self.args:
+            hidden = SHOWS_ARGUMENTS.get(str(self.msg), ())
+            self.args = tuple(MASK if position in hidden else _without_quoted_arguments(value) for position, value in enumerate(self.args))
 
     def hide_data(self) -> None:
         """Mask the arguments in the `data` attribute, which logging adds only after the record is created."""
@@ -235,8 +263,9 @@ def _suppress_banner(instance: Worker, **_: object) -> None:
 
 def install(app: Celery, settings: Settings) -> None:
     """Add task fields and masking to all log records of this process and its children."""
-    Record.mask = staticmethod(masker(settings))
     Record.show_arguments = settings.log_arguments and settings.encryption == "off"
+    mask = masker(settings)
+    Record.mask = staticmethod(mask if Record.show_arguments else _masking_entry_names(app, mask))
     logging.setLogRecordFactory(functools.partial(_make_record, logging.getLogRecordFactory()))
     Record.detects_rewrites = settings.log_format == "json"
     _contain_handler_errors()
