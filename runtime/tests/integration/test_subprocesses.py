@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from support.sites import wait_for
+from support.targets import slow_cases
 
 SHOP = """
 import json, os, subprocess, time
@@ -52,6 +53,29 @@ def convert():
             time.sleep(4)
             record("survived", child=state(child.pid))
             child.kill()
+
+#: The first only waits for its pipe to close. The second needs a command to remove its lock. The third ignores SIGTERM.
+SCRIPTS = [
+    "touch folder; cat > /dev/null; sleep 0.2; rm folder",
+    "trap 'sleep 0.2 && rm lock; exit' TERM; touch lock; sleep 300 & wait",
+    "trap '' TERM; touch stubborn; exec sleep 300",
+]
+FILES = ["folder", "lock", "stubborn"]
+
+@app.task(name="publish")
+def publish():
+    if os.path.exists("started"):
+        states = [state(pid) for name, pid in json.load(open("started")).items() if name != "pool"]
+        return record("again", files=list(filter(os.path.exists, FILES)), states=states)
+    children = {name: subprocess.Popen(script, shell=True, stdin=subprocess.PIPE) for name, script in zip(FILES, SCRIPTS)}
+    while not all(map(os.path.exists, FILES)):
+        time.sleep(0.05)
+    record("started", pool=os.getpid(), **{name: child.pid for name, child in children.items()})
+    time.sleep(300)
+
+@app.task(name="watch")
+def watch():
+    record("watched", stubborn=state(json.load(open("started"))["stubborn"]))
 """
 
 
@@ -97,6 +121,52 @@ def test_killed_task_takes_only_its_own_attached_subprocesses(site, read, cause)
             return {kind for kind, pid in pids.items() if is_running(pid)}
 
         wait_for("the kills", lambda: running() == {"left", "detached"}, why=lambda: f"{running()}\n{site.log()}")
+
+
+@pytest.mark.parametrize("cause", ["death", *slow_cases("time limit", "terminate", "death and stop")])
+def test_subprocesses_clean_up_before_the_task_runs_again(site, read, cause):
+    app = site.producer()
+    with site.worker("--without-mingle") as worker:
+        id = app.send_task("publish", time_limit=3 if cause == "time limit" else None).id
+        pids = read("started")
+        if cause == "terminate":
+            app.control.revoke(id, terminate=True)
+        elif cause == "time limit":
+            wait_for("the time limit", lambda: "Hard time limit" in site.log(), why=site.log)
+            app.send_task("publish", task_id=id)
+        else:
+            os.kill(pids["pool"], signal.SIGKILL)
+        if cause == "death and stop":
+            wait_for("the redelivery", lambda: site.log().count(f"[{id}] received") == 2, why=site.log)
+            worker.terminate()
+            worker.wait(60)
+            assert not any(map(is_running, pids.values()))
+        elif cause == "terminate":
+            wait_for("the kills", lambda: not any(map(is_running, pids.values())), why=site.log)
+        else:
+            assert read("again") == {"files": ["stubborn"], "states": ["Z", "Z", "Z"]}
+
+    assert [name for name in ("folder", "lock") if (site.folder / name).exists()] == []
+    if cause == "death and stop":
+        with site.worker("--without-mingle"):
+            assert read("again")["states"] == ["Z", "Z", "Z"]
+
+
+@pytest.mark.slow
+def test_other_tasks_run_while_subprocesses_clean_up(site, read):
+    site.write(SHOP + "from celery_platform._execution import subprocesses; subprocesses.SIGNAL_GRACE = 300")
+    app = site.producer()
+    with site.worker("--without-mingle", "--concurrency=2"):
+        id = app.send_task("publish").id
+        pids = read("started")
+        os.kill(pids["pool"], signal.SIGKILL)
+        wait_for("the redelivery", lambda: site.log().count(f"[{id}] received") == 2, why=site.log)
+        app.send_task("watch")
+        assert read("watched") == {"stubborn": "S"}
+        assert not (site.folder / "again").exists()
+
+        os.kill(pids["stubborn"], signal.SIGKILL)
+        assert read("again")["states"] == ["Z", "Z", "Z"]
 
 
 @pytest.mark.slow

@@ -50,7 +50,7 @@ def retried():
 
 @app.task(time_limit=2)
 def convert():
-    subprocess.Popen(["sh", "-c", 'sleep 5; echo true > "$PROBE_FOLDER/converted.notes"']).wait()
+    subprocess.Popen(["sh", "-c", 'sleep 6; echo true > "$PROBE_FOLDER/converted.notes"']).wait()
 
 
 @app.task

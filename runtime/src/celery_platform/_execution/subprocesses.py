@@ -1,4 +1,7 @@
-"""Kills the subprocesses of a prefork task that is killed, so that they do not run beside its redelivery.
+"""Stops the subprocesses of a prefork task that is killed, and keeps its redelivery from starting on this worker until they are gone.
+
+They first get time to exit by themselves, then SIGTERM, and then SIGKILL. A thread does the waiting, so it also goes on while the worker
+reconnects or stops.
 
 A pool process tags itself before each task, and its descendants inherit the tag. The tag is the soft value of RLIMIT_LOCKS, which Linux
 no longer enforces (getrlimit(2)). Unlike the process tree, it survives the death of a parent. Unlike an environment variable, it survives
@@ -13,8 +16,11 @@ import os
 import resource
 import signal
 import sys
+import threading
+import time
 from collections.abc import Callable
 from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 from billiard import pool
@@ -31,6 +37,14 @@ logger = logging.getLogger("celery_platform.deliveries")
 RLIMIT_LOCKS = 10
 #: Seconds for which a terminated task may clean up. Its cleanup may wait for a subprocess, as `with Popen(...)` does.
 TERMINATE_GRACE = 2
+#: Seconds before SIGTERM once the task's process is dead. A helper that cleans up when its pipe closes may not handle the signal.
+ORPHAN_GRACE = 1
+#: Seconds between SIGTERM and SIGKILL.
+SIGNAL_GRACE = 2
+#: The longest wait for a killed process, in seconds. One that is blocked in the kernel may never exit.
+KILL_TIMEOUT = 10
+#: Seconds between two checks for remaining processes.
+POLL_INTERVAL = 0.1
 #: The most searches for processes, which may fork while they are being killed.
 MAX_SEARCHES = 10
 
@@ -41,7 +55,7 @@ def install(app: Celery, settings: Settings) -> None:
     Raises:
         UnsupportedVersion: if Celery lacks a method that is overridden here.
     """
-    patching.require(asynpool.AsynPool, "on_job_process_down", "terminate_job", "TimeoutHandler")
+    patching.require(asynpool.AsynPool, "on_job_process_down", "terminate_job", "TimeoutHandler", "_quick_put", "flush")
     patching.require(pool.TimeoutHandler, "on_hard_timeout")
     if sys.platform == "linux":
         extensions.add("process_pool", _KillingPool)
@@ -60,22 +74,91 @@ def tag_process(job: int) -> None:
             resource.prlimit(0, RLIMIT_LOCKS, (_tag(os.getpid(), job), resource.RLIM_INFINITY))
 
 
-def _kill_subprocesses(pid: int, job: int) -> None:
-    """Kill the processes that a pool process has started for a job, except those in a session of their own."""
-    # The application may have made the pool process a session leader.
-    tag, sessions, killed = _tag(pid, job), {os.getsid(0), pid}, set[int]()
-    for _ in range(MAX_SEARCHES):
-        before = len(killed)
-        for candidate in {int(name) for name in os.listdir("/proc") if name.isdigit()} - killed - {pid}:
+def _is_alive(pid: int) -> bool:
+    """Return whether a process has not exited. In a container without an init process, an orphan stays a zombie."""
+    try:
+        return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[0] not in (b"Z", b"X")
+    except (OSError, IndexError):
+        return False
+
+
+def _send(number: int, pids: set[int]) -> None:
+    # Older processes first, or a shell would go on to its next command.
+    for pid in sorted(pids):
+        with suppress(OSError):
+            os.kill(pid, number)
+
+
+class _Cleanup(threading.Thread):
+    """Stops the processes that a pool process has started for a job, except those in a session of their own."""
+
+    def __init__(self, pid: int, job: pool.ApplyResult, grace: float) -> None:
+        super().__init__(name="subprocess-cleanup", daemon=False)
+        self.task_id, self._pid, self._tag, self._grace = job.correlation_id, pid, _tag(pid, job._job), grace
+
+    def find(self) -> set[int]:
+        """Return the job's processes, including the pool process, which may still start others."""
+        # The application may have made the pool process a session leader.
+        sessions, found = {os.getsid(0), self._pid}, set()
+        for candidate in (int(name) for name in os.listdir("/proc") if name.isdigit()):
             # The process may have ended, or belong to another user.
             with suppress(OSError):
-                if os.getsid(candidate) in sessions and resource.prlimit(candidate, RLIMIT_LOCKS)[0] == tag:
-                    os.kill(candidate, signal.SIGKILL)
-                    killed.add(candidate)
-        if len(killed) == before:
-            break
-    if killed:
-        logger.info("Killed %d subprocesses of the task in process %d", len(killed), pid)
+                if os.getsid(candidate) in sessions and resource.prlimit(candidate, RLIMIT_LOCKS)[0] == self._tag:
+                    found.add(candidate)
+        return found
+
+    def run(self) -> None:
+        self._wait(self._grace, self.find)
+        # Only once, because a signal handler may run commands to clean up.
+        _send(signal.SIGTERM, self.subprocesses())
+        self._wait(SIGNAL_GRACE, self.subprocesses)
+        self.kill()
+        if not self._wait(KILL_TIMEOUT, self.subprocesses):
+            logger.warning("Subprocesses of task %s are still running %d s after SIGKILL", self.task_id, KILL_TIMEOUT)
+
+    def subprocesses(self) -> set[int]:
+        """Return the job's processes without the pool process, which Celery stops."""
+        return self.find() - {self._pid}
+
+    def kill(self) -> None:
+        """Send SIGKILL to the subprocesses."""
+        killed = set[int]()
+        for _ in range(MAX_SEARCHES):
+            if not (new := self.subprocesses() - killed):
+                break
+            _send(signal.SIGKILL, new)
+            killed |= new
+
+    @staticmethod
+    def _wait(seconds: float, find: Callable[[], set[int]]) -> bool:
+        """Wait until the processes that a function finds have exited, and return whether they have."""
+        deadline = time.monotonic() + seconds
+        while any(map(_is_alive, find())):
+            if time.monotonic() >= deadline:
+                return False
+            time.sleep(POLL_INTERVAL)
+        return True
+
+
+#: The cleanups that may still be running, by job.
+_cleanups: dict[int, _Cleanup] = {}
+
+
+def _stop_subprocesses(pid: int, job: pool.ApplyResult, grace: float = ORPHAN_GRACE) -> None:
+    for number in [number for number, cleanup in _cleanups.items() if not cleanup.is_alive()]:
+        del _cleanups[number]
+    cleanup = _Cleanup(pid, job, grace)
+    if job._job in _cleanups or not (found := cleanup.find()):
+        return
+    if count := len(found - {pid}):
+        logger.info("Stopping %d subprocesses of task %s", count, cleanup.task_id)
+    try:
+        cleanup.start()
+    except RuntimeError:
+        # The subprocesses may have used up the service's limit on processes and threads.
+        cleanup.kill()
+    else:
+        _cleanups[job._job] = cleanup
 
 
 class _TimeoutHandler(pool.TimeoutHandler):
@@ -84,28 +167,45 @@ class _TimeoutHandler(pool.TimeoutHandler):
         try:
             super().on_hard_timeout(job)
         finally:
-            # After the task's process, which could otherwise react by starting another.
             if is_running and job._worker_pid:
-                _kill_subprocesses(job._worker_pid, job._job)
+                _stop_subprocesses(job._worker_pid, job)
 
 
 class _KillingPool(asynpool.AsynPool):
     TimeoutHandler = _TimeoutHandler
-    _call_later: Callable[..., object] | None = None
+    _quick_put: Callable[[Any], None]
 
     def register_with_event_loop(self, hub: Any) -> None:
         super().register_with_event_loop(hub)
-        self._call_later = hub.call_later
+        # Celery creates this function, which sends a job to a process, for each broker connection.
+        self._send_job, self._call_later = self._quick_put, hub.call_later
+        self._quick_put = self._send_after_cleanup
+
+    def _send_after_cleanup(self, message: tuple[int, tuple[Any, ...]]) -> None:
+        """Send a job, unless an earlier run of its task still has subprocesses. Its time limits begin only when it starts."""
+        if (job := self._cache.get(message[1][0])) is None:
+            # The worker has returned the task to the broker in the meantime.
+            return
+        if any(cleanup.task_id == job.correlation_id and cleanup.is_alive() for cleanup in _cleanups.values()):
+            self._call_later(POLL_INTERVAL, self._send_after_cleanup, message)
+        else:
+            self._send_job(message)
+
+    def flush(self) -> None:
+        # Celery 5.5 may keep a job that was not sent, although the worker gives up its message. A job gets its payload when it is sent.
+        for job in [job for job in self._cache.values() if not hasattr(job, "_payload")]:
+            job.discard()
+        super().flush()
 
     def on_job_process_down(self, job: pool.ApplyResult, pid_gone: int) -> None:
         # Before the worker learns of the loss, and requeues the task.
         if not job.ready():
-            _kill_subprocesses(pid_gone, job._job)
+            _stop_subprocesses(pid_gone, job)
         super().on_job_process_down(job, pid_gone)
 
     def terminate_job(self, pid: int, sig: int | None = None) -> None:
         super().terminate_job(pid, sig)
         # A task may survive another signal, such as the soft time limit's SIGUSR1.
-        if self._call_later and sig in (None, signal.SIGTERM):
+        if sig in (None, signal.SIGTERM):
             for job in [job for job in self._cache.values() if job._worker_pid == pid and not job.ready()]:
-                self._call_later(TERMINATE_GRACE, _kill_subprocesses, pid, job._job)
+                _stop_subprocesses(pid, job, TERMINATE_GRACE)
