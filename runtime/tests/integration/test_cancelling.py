@@ -60,6 +60,18 @@ def test_cancelled_task_is_revoked_and_fails_its_chord(shop, command):
     assert (shop.folder / "ran").read_text().split() == ["sibling"]
 
 
+def test_cancelled_task_keeps_its_name_and_arguments(site, redis_url):
+    site.write(SHOP + "app.conf.result_extended = True")
+    site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1")
+    app = site.producer()
+    site.run("python", "-c", "from celery_platform.worker import app; app.send_task('remind', [7], {'to': 'a'}, 3000, task_id='later')")
+
+    cli(site, "scheduled", "cancel", "later")
+
+    result = app.AsyncResult("later")
+    assert (result.state, result.name, result.args, result.kwargs) == ("REVOKED", "remind", [7], {"to": "a"})
+
+
 def test_chord_member_is_not_reported_as_cancelled_without_a_worker(shop):
     done = cli(shop, "scheduled", "cancel", "--all", "--yes", status=1)
 

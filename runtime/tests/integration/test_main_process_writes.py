@@ -1,8 +1,11 @@
-"""The states that a worker's main process stores, while PostgreSQL restarts."""
+"""The states that a worker's main process stores, while PostgreSQL restarts or is read-only."""
 
+import json
+import signal
 import subprocess
 from contextlib import contextmanager
 from datetime import UTC, datetime
+from pathlib import Path
 
 import celery
 import pytest
@@ -10,7 +13,7 @@ import redis
 
 from celery_platform._core.constants import STAMP_HEADER
 from support.postgres import PROGRAMS, postgres
-from support.sites import wait_for
+from support.sites import cli, wait_for
 
 __all__ = ["postgres"]
 
@@ -51,6 +54,38 @@ def touch(self, *_):
 @app.task(name="reject")
 def reject():
     raise Reject(requeue=False)
+
+@app.task(name="parse", bind=True, autoretry_for=(ValueError,), max_retries=1, default_retry_delay=0)
+def parse(self, failures):
+    if self.request.retries < failures:
+        raise ValueError("unexpected cell a" + chr(0))
+
+@app.task(name="poll", bind=True, default_retry_delay=0)
+def poll(self):
+    if not self.request.retries:
+        raise self.retry()
+
+@app.task(name="tracked", track_started=True)
+def tracked():
+    pass
+"""
+STORE = """
+import django, sys; django.setup()
+from shop import app
+for id, state in (argument.split(":") for argument in sys.argv[1:]):
+    app.backend.store_result(id, ValueError("of another run") if state in ("RETRY", "FAILURE") else {}, state)
+"""
+SLOW_FIRST_RUN = """
+from celery import current_task
+from celery.backends.base import Backend
+
+def pause(backend, seconds):
+    time.sleep(0.5)
+    while not current_task.request.retries and not os.path.exists("wake"):
+        open("sleeping", "w").close()
+        time.sleep(0.05)
+
+Backend._sleep = pause
 """
 #: Each cause of a write, with its state.
 WRITES = {
@@ -123,6 +158,23 @@ class Shop:
             yield
         finally:
             self.postgres.start()
+
+    @contextmanager
+    def read_only(self):
+        """Make new connections read-only. They stay so afterwards, like connections to a standby whose address has moved on."""
+        self.query("ALTER DATABASE postgres SET default_transaction_read_only = on")
+        self.query("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = 'postgres' AND pid <> pg_backend_pid()")
+        try:
+            yield
+        finally:
+            self.query("SET transaction_read_only = off; ALTER DATABASE postgres RESET default_transaction_read_only")
+
+    def configure(self, **settings):
+        with (self.site.folder / "shop.py").open("a") as file:
+            print(f"app.conf.update({settings!r})", file=file)
+
+    def letters(self):
+        return {letter["id"]: letter["reason"] for letter in json.loads(cli(self.site, "dead-letters", "list", "--json").stdout)}
 
     def cause(self, cause, id):
         def send(name, **options):
@@ -242,6 +294,81 @@ def test_deferred_state_does_not_replace_a_success(shop):
         shop.wait_for_log("No more states are waiting")
 
     assert shop.states()["first"] == "SUCCESS"
+
+
+@pytest.mark.slow
+def test_deferred_state_replaces_only_older_states(shop):
+    newer = ["STARTED", "PROGRESS", "RETRY", "FAILURE"]
+    with shop.worker() as worker:
+        shop.site.run("python", "-c", STORE, "older:STARTED")
+        with shop.outage():
+            for id in ("older", *newer):
+                shop.cause("expired", id)
+            shop.run_another_task("after")
+            worker.send_signal(signal.SIGSTOP)
+        try:
+            shop.site.run("python", "-c", STORE, *(f"{state}:{state}" for state in newer))
+        finally:
+            worker.send_signal(signal.SIGCONT)
+        shop.wait_for_log("No more states are waiting")
+
+    assert shop.states().items() >= ({state: state for state in newer} | {"older": "REVOKED"}).items()
+
+
+@pytest.mark.parametrize("shop", SETUPS[::2], indirect=True, ids="-".join)
+@pytest.mark.promise("The result database is read-only")
+def test_read_only_database_is_an_outage(shop):
+    log = Path(shop.postgres.folder, "log")
+    log.write_text("")
+    with shop.worker():
+        with shop.read_only():
+            shop.cause("expired", "read-only-expired")
+            shop.app.send_task("reindex", task_id="returned")
+            # Each attempt makes two statements, so these are more attempts than a write gets after other errors.
+            wait_for("the refused writes", lambda: log.read_text().count("'read-only-expired'") > 12, why=shop.site.log)
+        shop.cause("time_limit", "killed")
+        shop.wait_for_states({"read-only-expired": "REVOKED", "returned": "SUCCESS", "killed": "FAILURE"})
+
+    assert shop.letters() == {"killed": "time-limit"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("shop", SETUPS[::2], indirect=True, ids="-".join)
+def test_task_that_returns_during_a_long_read_only_period_is_not_a_failure(shop):
+    shop.configure(result_backend_max_retries=1)
+    with shop.worker(), shop.read_only():
+        shop.app.send_task("tracked", task_id="tracked")
+        shop.wait_for_log("stored as a dead letter")
+
+    assert shop.letters() == {"tracked": "result-not-stored"}
+
+
+@pytest.mark.slow
+def test_late_retry_state_does_not_replace_the_success_of_the_retry(shop):
+    # The first run repeats its write only after the second run has stored its result.
+    with (shop.site.folder / "shop.py").open("a") as file:
+        file.write(SLOW_FIRST_RUN)
+    with shop.worker("--concurrency=2"):
+        with shop.outage():
+            shop.app.send_task("poll", task_id="poll")
+            shop.wait_for_file("sleeping")
+        shop.wait_for_states({"poll": "SUCCESS"})
+        (shop.site.folder / "wake").touch()
+        shop.wait_for_log("poll[poll] retry")
+
+    assert shop.states()["poll"] == "SUCCESS"
+
+
+def test_refused_traceback_does_not_change_an_outcome(shop):
+    shop.configure(result_extended=True)
+    with shop.worker():
+        shop.app.send_task("parse", [1], task_id="recovers")
+        shop.app.send_task("parse", [2], task_id="fails", link_error=shop.app.signature("touch", immutable=True, task_id="errback"))
+        shop.wait_for_states({"recovers": "SUCCESS", "fails": "FAILURE"})
+        shop.wait_for_file("errback")
+
+    assert shop.letters() == {"fails": "failed"}
+    assert shop.query("SELECT task_id FROM django_celery_results_taskresult WHERE result LIKE '%unexpected cell%'") == ["fails"]
 
 
 @pytest.mark.slow

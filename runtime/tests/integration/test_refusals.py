@@ -124,7 +124,7 @@ def test_task_that_outgrows_the_limit_becomes_a_dead_letter(limited: Site) -> No
     limited.set(retry_tasks='["connects"]', publish_timeout="600")
     app, text = limited.producer(), "x" * 400_000
     with limited.worker("--queues=default", "--without-mingle"):
-        expected = {"grows": "rejected", "connects": "rejected", "returns": "failed"}
+        expected = {"grows": "rejected", "connects": "rejected", "returns": "result-not-stored"}
         for name, argument in {"grows": text, "connects": [text], "returns": text}.items():
             app.send_task(name, (argument,), task_id=name)
         if app.conf.broker_url.startswith("amqp"):

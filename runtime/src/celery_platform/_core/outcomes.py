@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 FAILED, REJECTED, WORKER_LOST, TIME_LIMIT = "failed", "rejected", "worker-lost", "time-limit"
 #: The task lists its exception in `throws`. Such dead letters are stored apart, so that they displace no others.
 EXPECTED = "expected"
-#: The task returned while the result backend was unavailable. A replay would repeat its work.
+#: The task returned, but the result backend was unavailable or refused its result. A replay would repeat its work.
 RESULT_NOT_STORED = "result-not-stored"
 #: The message of the `Ignore` that `Task.replace` raises.
 REPLACED = "Replaced by new task"

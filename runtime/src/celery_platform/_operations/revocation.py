@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple
+from contextlib import suppress
+from typing import Any, NamedTuple
 
 from celery import Celery
+from celery.app.task import Context
 from kombu import serialization
 
 from celery_platform._brokers import writes
@@ -21,6 +23,8 @@ from celery_platform.exceptions import PlatformError
 #: Seconds to wait for workers to confirm a revoke, and for a terminated task to end.
 REPLY_TIMEOUT, STOP_TIMEOUT = 3, 10
 DISCARDED_WHEN_DUE = "A task in a chord stays scheduled until it is due. A worker then discards it, and the chord fails."
+#: The headers of a task that result backends store with its state.
+STORED_HEADERS = ("task", "argsrepr", "kwargsrepr", "retries", "group", "parent_id", "periodic_task_name", "stamps", "stamped_headers")
 
 
 class NotRevoked(PlatformError):
@@ -85,14 +89,14 @@ def cancel(app: Celery, tasks: ScheduledTasks, selected: Iterable[ScheduledTask]
         OutcomeUnknown: if the broker or the workers do not confirm the change.
     """
     members: list[ScheduledTask] = []
-    deleted: list[str] = []
+    deleted: list[ScheduledTask] = []
 
     def delete(task: ScheduledTask) -> bool:
         if _is_in_chord(app, task.original):
             members.append(task)
             return False
         if is_deleted := tasks.cancel(task):
-            deleted.append(task.id)
+            deleted.append(task)
         return is_deleted
 
     changes.apply(tasks.client, changes.Replicas.of(app), map(delete, selected), "cancelled")
@@ -137,18 +141,31 @@ def _is_in_chord(app: Celery, original: Original) -> bool:
     if not original.headers.get("group"):
         return False
     try:
-        accept = serialization.prepare_accept_content(app.conf.accept_content)
-        _, _, canvas = serialization.loads(original.body, original.content_type, original.content_encoding, accept=accept)
+        _, _, canvas = _decode(app, original)
         return bool(canvas["chord"])
     except Exception:
         return True
 
 
-def _store_revoked(app: Celery, ids: Iterable[str]) -> str:
+def _decode(app: Celery, original: Original) -> Any:
+    accept = serialization.prepare_accept_content(app.conf.accept_content)
+    return serialization.loads(original.body, original.content_type, original.content_encoding, accept=accept)
+
+
+def _request_of(app: Celery, original: Original) -> Context:
+    """Return the fields that a backend stores beside a state, such as the name and the arguments with `result_extended`."""
+    fields = {name: original.headers[name] for name in STORED_HEADERS if name in original.headers}
+    # The state is stored even if the body cannot be read.
+    with suppress(Exception):
+        fields["args"], fields["kwargs"], _ = _decode(app, original)
+    return Context(fields, delivery_info={"routing_key": original.queue})
+
+
+def _store_revoked(app: Celery, tasks: Iterable[ScheduledTask]) -> str:
     """Store the state of deleted tasks. Return the type of the first error, after which the remaining tasks are skipped."""
     try:
-        for id in ids:
-            app.backend.mark_as_revoked(id, reason="revoked")
+        for task in tasks:
+            app.backend.mark_as_revoked(task.id, reason="revoked", request=_request_of(app, task.original))
     # Each result backend has its own errors.
     except Exception as error:
         return type(error).__name__

@@ -12,9 +12,10 @@ import math
 import os
 import sys
 import time
+import traceback
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -24,7 +25,8 @@ from celery.backends.base import Backend
 
 from celery_platform._compat import extensions
 from celery_platform._core import patching
-from celery_platform._results.retries import has_lost_database
+from celery_platform._results import late_writes
+from celery_platform._results.retries import close_django_connections, has_lost_database, is_read_only
 from celery_platform.settings import Settings
 
 if TYPE_CHECKING:
@@ -39,7 +41,7 @@ MAX_DEFERRED = 10_000
 RETRY_INTERVAL = 1
 #: Seconds between two batches of deferred writes, and the seconds after which a batch ends.
 TICK, SLICE = 0.25, 0.1
-#: Attempts of a write while the database answers reads. The error may come from an errback that uses another database.
+#: Attempts of a write while the database answers reads and is not read-only. The error may come from an errback that uses another database.
 MAX_ATTEMPTS = 3
 
 
@@ -50,11 +52,20 @@ class _Write:
     state: str
     store: Callable[[], object]
     attempts: int = 0
+    due: float = field(default_factory=time.time)
 
-    def is_outdated(self) -> bool:
-        """Return whether another run of the task has stored its outcome in the meantime."""
-        stored = self.backend._get_task_meta_for(self.task_id)["status"]
-        return stored in (states.READY_STATES if self.state == states.RETRY else {states.SUCCESS})
+    def repeat(self) -> None:
+        """Make the write late. If another run of the task has succeeded in the meantime, its chord and errbacks are left alone too."""
+        if self.backend._get_task_meta_for(self.task_id)["status"] == states.SUCCESS:
+            return
+        try:
+            with late_writes.due_at(self.due):
+                self.store()
+        except Exception as error:
+            in_errback = any(frame.f_code.co_name == "_call_task_errbacks" for frame, _ in traceback.walk_tb(error.__traceback__))
+            if in_errback or not is_read_only(error):
+                self.attempts += 1
+            raise
 
     def log_loss(self, cause: object, exc_info: bool = False) -> None:
         logger.error("Cannot store the %s state of task %.200r: %s", self.state, self.task_id, cause, exc_info=exc_info)
@@ -92,7 +103,7 @@ class _Writer:
         """Store deferred states until the time is up or the database fails."""
         deadline = time.monotonic() + seconds
         while self._deferred and time.monotonic() < deadline and self._is_due(write := self._deferred[0]):
-            if not self._attempt(write, partial(self._repeat, write), backs_off=True):
+            if not self._attempt(write, write.repeat, backs_off=True):
                 if write.attempts < MAX_ATTEMPTS:
                     return
                 write.log_loss(f"it failed {write.attempts} times although the result database was available")
@@ -111,11 +122,6 @@ class _Writer:
     def _is_due(self, write: _Write) -> bool:
         return time.monotonic() >= self._retry_at.get(type(write.backend), -math.inf)
 
-    def _repeat(self, write: _Write) -> None:
-        if not write.is_outdated():
-            write.attempts += 1
-            write.store()
-
     def _attempt(self, write: _Write, store: Callable[[], object], backs_off: bool = False) -> bool:
         """Return False if the database is unavailable. Any other error is final."""
         started = time.monotonic()
@@ -124,6 +130,8 @@ class _Writer:
         except Exception as error:
             if not has_lost_database(write.backend, error):
                 write.log_loss(f"{type(error).__name__}: {error}", exc_info=True)
+                # Nothing else closes the connections of the main process.
+                close_django_connections()
                 return True
             if backs_off:
                 # A connection timeout blocks the event loop, which must keep most of its time.

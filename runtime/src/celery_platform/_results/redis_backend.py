@@ -112,7 +112,7 @@ class FailoverBackend(RedisBackend):
             raise
 
     def _store_result(self, task_id: str, result: Any, state: str, traceback: object = None, *args: Any, **kwargs: Any) -> Any:
-        """Store a result. A failure that does not fit is stored with a shorter text; any other oversized result fails the task at once."""
+        """Store a result. A failure that does not fit is stored with a shorter text; any other oversized result is refused at once."""
         # A retry without an exception has only a traceback.
         if state not in states.EXCEPTION_STATES or not isinstance(result, dict | None):
             return super()._store_result(task_id, result, state, traceback, *args, **kwargs)

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import functools
 import sys
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
 
 from celery import Celery, Task, signals
@@ -23,6 +24,9 @@ if TYPE_CHECKING:
 #: The number of retries and their maximum delay. Celery starts at 10 ms, doubles the delay and applies full jitter
 #: (celery/utils/time.py). That is about half a minute in total; a Sentinel failover takes 6 to 20 seconds.
 RETRIES = {"always_retry": True, "max_retries": 20, "max_sleep_between_retries_ms": 4000}
+#: The errors of a server that accepts only reads: the SQLSTATE of PostgreSQL, and the error numbers of MySQL and MariaDB.
+READ_ONLY_SQLSTATE, READ_ONLY_NUMBERS = "25006", (1290, 1792, 1836)
+_retries_allowed = ContextVar("result_retries_allowed", default=True)
 
 
 def install(app: Celery, settings: Settings) -> None:
@@ -49,13 +53,28 @@ def enable_retries(backend: Backend) -> None:
     """Make a backend object retry while its server is unavailable. The application's `result_backend_*` retry settings are kept."""
     if "exception_safe_to_retry" in vars(backend):
         return
-    patches.RESULT_RETRY.set(backend, functools.partial(_is_unavailable, backend, backend.exception_safe_to_retry))
+    patches.RESULT_RETRY.set(backend, functools.partial(_should_retry, backend, backend.exception_safe_to_retry))
     if not is_set(backend.app, "result_backend_always_retry"):
         vars(backend).update({name: value for name, value in RETRIES.items() if not is_set(backend.app, f"result_backend_{name}")})
 
 
+@contextmanager
+def no_retries() -> Iterator[None]:
+    """Attempt each write of the block only once."""
+    token = _retries_allowed.set(False)
+    try:
+        yield
+    finally:
+        _retries_allowed.reset(token)
+
+
+def _should_retry(backend: Backend, is_safe_to_retry: Callable[[Exception], bool], error: Exception) -> bool:
+    # In this order, because the first call also closes a useless connection.
+    return _is_unavailable(backend, is_safe_to_retry, error) and _retries_allowed.get()
+
+
 def _is_unavailable(backend: Backend, is_safe_to_retry: Callable[[Exception], bool], error: Exception) -> bool:
-    """Return whether to retry. A primary without its replicas may have been demoted, so this disconnects to ask Sentinel again."""
+    """Return whether an error is temporary. A primary without its replicas may have been demoted, so this disconnects."""
     if not isinstance(backend, RedisBackend):
         return has_lost_database(backend, error) or is_safe_to_retry(error)
     if not is_transient_write_error(error):
@@ -66,18 +85,48 @@ def _is_unavailable(backend: Backend, is_safe_to_retry: Callable[[Exception], bo
 
 
 def has_lost_database(backend: Backend, error: Exception) -> bool:
-    """Return whether an error means that a backend cannot reach its database."""
-    if isinstance(error, BackendError) and isinstance(cause := error.__cause__ or error.__context__, Exception):
-        # Celery has used up its retries.
-        error = cause
-    return _django_lost_connection(backend, error) or _sqlalchemy_lost_connection(error)
+    """Return whether an error means that a backend cannot reach its database, or has reached a standby after a failover.
+
+    If so, the connection is closed, so that the next attempt can find the primary.
+    """
+    error = _unwrapped(error)
+    return _django_lost_connection(backend, error) or _sqlalchemy_lost_connection(backend, error)
+
+
+def is_read_only(error: Exception) -> bool:
+    """Return whether an error of Django or SQLAlchemy means that the database accepts only reads."""
+    # Both libraries chain the driver's error. psycopg 3 calls its code `sqlstate`, and psycopg2 `pgcode`.
+    cause = _unwrapped(error).__cause__
+    codes = (getattr(cause, name, None) for name in ("sqlstate", "pgcode"))
+    return cause is not None and (READ_ONLY_SQLSTATE in codes or (bool(cause.args) and cause.args[0] in READ_ONLY_NUMBERS))
+
+
+def close_django_connections() -> None:
+    """Close this thread's connections after an error, which may have left any of them unusable."""
+    # The application may not use Django, or may have a database that is not configured.
+    with suppress(Exception):
+        for connection in sys.modules["django.db"].connections.all():
+            _discard(connection)
+
+
+def _discard(connection: Any) -> None:
+    with suppress(Exception):
+        if connection.connection is not None and connection.vendor == "postgresql":
+            # Django's connection pool would hand out an open connection again.
+            connection.connection.close()
+        connection.close()
+
+
+def _unwrapped(error: Exception) -> Exception:
+    """Return the database's error, if Celery has wrapped it after using up its retries."""
+    cause = error.__cause__ or error.__context__
+    return cause if isinstance(error, BackendError) and isinstance(cause, Exception) else error
 
 
 def _django_lost_connection(backend: Backend, error: Exception) -> bool:
-    """Return whether django-celery-results has lost its database, and close the broken connection so that Django opens a new one."""
     db: Any = sys.modules.get("django.db")
     model = getattr(backend, "TaskModel", None)
-    if db is None or model is None or not isinstance(error, db.OperationalError | db.InterfaceError):
+    if db is None or model is None or not (isinstance(error, db.OperationalError | db.InterfaceError) or is_read_only(error)):
         return False
     lost = False
     for alias in {db.router.db_for_write(model), db.router.db_for_read(model)}:
@@ -86,18 +135,21 @@ def _django_lost_connection(backend: Backend, error: Exception) -> bool:
             # The task's own transaction is lost with the connection, so the task must see the error.
             return False
         # Django raises OperationalError for other causes too, such as a missing table in SQLite.
-        if connection.connection is None or not connection.is_usable():
-            with suppress(db.Error):
-                connection.close()
+        if is_read_only(error) or connection.connection is None or not connection.is_usable():
+            _discard(connection)
             lost = True
     return lost
 
 
-def _sqlalchemy_lost_connection(error: Exception) -> bool:
-    """Return whether SQLAlchemy has lost its connection, or has failed to open one, in which case the error has no statement."""
+def _sqlalchemy_lost_connection(backend: Backend, error: Exception) -> bool:
     errors: Any = sys.modules.get("sqlalchemy.exc")
     if errors is None or not isinstance(error, errors.DBAPIError):
         return False
+    if is_read_only(error):
+        with suppress(AttributeError, errors.SQLAlchemyError), backend.ResultSession() as session:
+            session.get_bind().dispose()
+        return True
+    # An error without a statement comes from opening a connection.
     return bool(
         error.connection_invalidated or (isinstance(error, errors.OperationalError | errors.InterfaceError) and not error.statement)
     )

@@ -1,6 +1,6 @@
 """Reports tasks as STARTED without the side effects of Celery's `task_track_started`.
 
-Celery fails a task whose STARTED state cannot be stored, and overwrites any state that the application has stored in advance, such as
+Celery retries the write before the task runs, and overwrites any state that the application has stored in advance, such as
 ABORTED of `celery.contrib.abortable`. Both are harmful to an application that did not ask for the setting. A task or an application
 that did ask for it gets Celery's own behaviour.
 """
@@ -19,6 +19,7 @@ from celery.app.task import Context
 from celery_platform._compat import early_binding
 from celery_platform._core.outcomes import REPLACED
 from celery_platform._results.conditional import ConditionalBackend
+from celery_platform._results.retries import no_retries
 from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.started")
@@ -65,10 +66,11 @@ def _store_started(task: Task, task_id: str) -> None:
         if isinstance(backend, ConditionalBackend) and backend.store_first_state(task_id, _process(task), states.STARTED, request):
             _earlier[request] = {"status": states.PENDING}
             return
-        # Unlike get_state(), this is not retried, so the task does not wait for a backend that is down.
+        # Neither the read, unlike get_state(), nor the write is retried, so the task does not wait for a backend that is down.
         earlier = backend._get_task_meta_for(task_id)
         if earlier["status"] in states.ALL_STATES:
-            backend.store_result(task_id, _process(task), states.STARTED, request=request)
+            with no_retries():
+                backend.store_result(task_id, _process(task), states.STARTED, request=request)
             _earlier[request] = earlier
     except (AttributeError, NotImplementedError):
         logger.debug("The result backend of task %s does not store states", task.name)
