@@ -323,9 +323,12 @@ def test_read_only_database_is_an_outage(shop):
     with shop.worker():
         with shop.read_only():
             shop.cause("expired", "read-only-expired")
+            # More attempts than a write gets after other errors. django-celery-results makes three statements in each.
+            statements = 6 * (3 if shop.is_django else 1)
+            wait_for("the refused writes", lambda: log.read_text().count("'read-only-expired'") >= statements, why=shop.site.log)
             shop.app.send_task("reindex", task_id="returned")
-            # Each attempt makes two statements, so these are more attempts than a write gets after other errors.
-            wait_for("the refused writes", lambda: log.read_text().count("'read-only-expired'") > 12, why=shop.site.log)
+            # The first refusal is that of STARTED.
+            wait_for("the refused result", lambda: log.read_text().count("'returned'") > statements / 3, why=shop.site.log)
         shop.cause("time_limit", "killed")
         shop.wait_for_states({"read-only-expired": "REVOKED", "returned": "SUCCESS", "killed": "FAILURE"})
 

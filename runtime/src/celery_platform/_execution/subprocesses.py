@@ -99,7 +99,7 @@ class _Cleanup(threading.Thread):
     def find(self) -> set[int]:
         """Return the job's processes, including the pool process, which may still start others."""
         # The application may have made the pool process a session leader.
-        sessions, found = {os.getsid(0), self._pid}, set()
+        sessions, found = {os.getsid(0), self._pid}, set[int]()
         for candidate in (int(name) for name in os.listdir("/proc") if name.isdigit()):
             # The process may have ended, or belong to another user.
             with suppress(OSError):
