@@ -97,8 +97,7 @@ def test_command_succeeds_with_one_warning_if_private_names_are_renamed(host):
 def test_newest_release_of_each_version_runs_a_playbook_through_the_agent(host, version):
     venv = host.folder / "venv"
     subprocess.run([BIN / "uv", "venv", "--quiet", "--no-project", "--python", "3.13", venv], check=True)
-    install = [sys.executable, "-m", "pip", "--python", venv, "install", "--quiet", "--no-compile", f"ansible-core=={version}*"]
-    subprocess.run(install, check=True)
+    subprocess.run([BIN / "uv", "pip", "install", "--quiet", "--python", venv, f"ansible-core=={version}*"], check=True)
     probes = {"celery_platform.stack._probes": {"probes": '{"host": {"module": "probe_host", "arguments": {}}}'}}
     tasks = [host.write("file"), probes, host.write("invalid", "echo Rejected by the script >&2; exit 1", ignore_errors=True)]
     own = {"hosts": "all", "gather_facts": False, "become": True, "tasks": tasks}
