@@ -237,7 +237,7 @@
           result: "{{ __upgrade_result }}"
           reboot_marker: "{{ __upgrade_reboot.results[0].stat }}"
           kernel_link: "{{ __upgrade_reboot.results[1].stat }}"
-          kernel: "{{ __site.facts.kernel }}"
+          kernel: "{{ __site_facts.facts.kernel }}"
           check: "{{ ansible_check_mode }}"
       register: __upgrade_report
 

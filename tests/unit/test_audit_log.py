@@ -213,6 +213,7 @@ def test_every_operation_takes_the_lock_or_is_listed_as_not_needing_it():
         "backup",
         "create_ca",
         "create_environment",
+        "create_scenario",
         "generate_secrets",
         "remove_compose",
     }
