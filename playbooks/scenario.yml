@@ -10,6 +10,10 @@
   vars:
     ansible_become: false
   tasks:
+    - name: Read the shared variables
+      ansible.builtin.import_role:
+        name: celery_platform.stack.site
+
     - name: Create the lab's inventory from the environment
       celery_platform.stack._scenario:
         name: "{{ lookup('ansible.builtin.env', 'MOLECULE_SCENARIO_NAME', default=undef('Run this playbook with Molecule.')) }}"
