@@ -144,10 +144,12 @@ def vault_file(site: Site) -> str:
 def login(site: Site, host: str, arguments: list[str]) -> list[str]:
     """Return the command that opens a shell on a host, by default the first worker host; [] for an absent lab. Raises UsageError."""
     _load_ansible()
+    from ansible import context
     from ansible.errors import AnsibleError
 
     from ..plugins.plugin_utils.direct import route
     from ..plugins.plugin_utils.direct.inventory import Inventory
+    from ..plugins.plugin_utils.direct.lab import lab_of
 
     try:
         inventory = Inventory([*site.sources(), *arguments])
@@ -155,6 +157,9 @@ def login(site: Site, host: str, arguments: list[str]) -> list[str]:
         if host not in inventory.selected:
             raise UsageError(f"Name one of the hosts in {site.inventory}: {', '.join(inventory.selected)}")
         is_absent = host in inventory.groups.get("lab", ()) and "ansible_host" not in inventory.variables_of(host)
-        return [] if is_absent else list(route.terminal_command(route.plugin_for(inventory.templar(host))))
+        if is_absent:
+            return []
+        lab_of(inventory.groups, context.CLIARGS["inventory"], inventory.variables_of, inventory.loader).check()
+        return list(route.terminal_command(route.plugin_for(inventory.templar(host))))
     except (route.UnsupportedError, AnsibleError) as error:
         raise UsageError(str(error)) from None

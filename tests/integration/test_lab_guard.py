@@ -100,9 +100,10 @@ def test_deploy_stops_before_it_confuses_a_lab_host_and_a_real_host(run, files, 
     assert (status, problem in output) == (2, True), output
 
 
-def test_on_call_command_does_not_reach_a_real_host(run):
+@pytest.mark.parametrize("command", [["history"], ["ssh", "app1"]], ids=" ".join)
+def test_on_call_command_does_not_reach_a_real_host(run, command):
     status, output = run(
-        {"hosts.yml": HOSTS, "lab.yml": ADDRESSES, "host_vars/app1.yml": f"ansible_host: {REAL}"}, "celery-stack", "history"
+        {"hosts.yml": HOSTS, "lab.yml": ADDRESSES, "host_vars/app1.yml": f"ansible_host: {REAL}"}, "celery-stack", *command
     )
 
     assert (bool(status), f"would reach the lab host app1 at {REAL}" in output) == (True, True), output
