@@ -18,7 +18,8 @@
       ansible.builtin.user:
         name: admin
         shell: /bin/bash
-        password: "{{ vault_sudo_password | password_hash('sha512') }}"
+        # With the filter's default rounds, each use of sudo would take half a second.
+        password: "{{ vault_sudo_password | password_hash('sha512', rounds=5000) }}"
 
     - name: Install its key
       ansible.posix.authorized_key:

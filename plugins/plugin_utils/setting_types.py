@@ -12,7 +12,7 @@ from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 from .queues import is_single_queue
 from .variable_names import all_options
 
-#: A variable or key with such a name holds a secret of ours.
+#: A variable or key with such a name holds one of the deployment's secrets.
 SECRET_NAME = re.compile(r"(^|_)(password|requirepass|passphrase|cookie)$")
 #: The application's own, which have rules of their own, and may hold anything.
 OF_APPLICATION = {
@@ -82,7 +82,7 @@ def is_single_value(name: str, value: object) -> bool:
 
 
 def holds_control(name: str, value: Any) -> bool:
-    """Tell whether a variable or key, or what lies in it, holds a control character; secrets aside, which are judged one by one."""
+    """Return whether a value, at any depth, contains a control character. Secrets are checked separately."""
     if isinstance(value, Mapping):
         return any(CONTROL.search(str(key)) or holds_control(str(key), item) for key, item in value.items())
     if isinstance(value, list | tuple):

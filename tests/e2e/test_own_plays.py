@@ -20,7 +20,7 @@ from support.readme_clients import ReadmeClient
 
 pytestmark = [pytest.mark.slow, pytest.mark.nightly]
 
-HOSTS = ["br-1", "br-2", "br-3"]
+HOSTS = ["one", "two", "three"]
 ONE = HOSTS[0]
 RABBITMQ_SECRETS = ["rabbitmq_cookie", "rabbitmq_administrator_password"]
 TEAM = Authority("The team's CA")

@@ -116,7 +116,7 @@ class Activation(HostRevisions):
         return {"finishing": self.services.describe(found, awaited), "pending": pending, "problem": self._problem}
 
     def finish(self) -> None:
-        """Test the workers that have started since the activation, and remove those that have stopped for good.
+        """Test the workers that have started since the activation, and remove those that have stopped permanently.
 
         Raises:
             UnitError: as `activate` does.

@@ -43,7 +43,7 @@ class HostRevisions:
         return os.path.basename(os.path.realpath(os.path.join(self._next, RELEASE)))
 
     def new_release(self) -> bool:
-        """Tell whether the wanted revision has another release than the current one."""
+        """Return whether the wanted revision has another release than the current one."""
         return os.path.realpath(os.path.join(self._next, RELEASE)) != os.path.realpath(os.path.join(self._current, RELEASE))
 
     def units(self, revision: str) -> dict[str, str]:

@@ -109,7 +109,7 @@ class Scenario:
 
     @cached_property
     def _numbers(self) -> dict[str, int]:
-        """The lab_host_number of each host. An alias has that of its machine."""
+        """The lab_host_number of each host. An alias has its machine's number."""
         numbers: dict[str, int] = {}
         by_address: dict[str, int] = {}
         for host, values in self._variables.items():

@@ -1,6 +1,6 @@
 """Stops the subprocesses of a prefork task that is killed, and keeps its redelivery from starting on this worker until they are gone.
 
-They first get time to exit by themselves, then SIGTERM, and then SIGKILL. A thread does the waiting, so it also goes on while the worker
+They first get time to exit by themselves, then SIGTERM, and then SIGKILL. A thread does the waiting, so it continues while the worker
 reconnects or stops.
 
 A pool process tags itself before each task, and its descendants inherit the tag. The tag is the soft value of RLIMIT_LOCKS, which Linux

@@ -112,7 +112,7 @@ def close_django_connections() -> None:
 def _discard(connection: Any) -> None:
     with suppress(Exception):
         if connection.connection is not None and connection.vendor == "postgresql":
-            # Django's connection pool would hand out an open connection again.
+            # Django's connection pool would return an open connection again.
             connection.connection.close()
         connection.close()
 
