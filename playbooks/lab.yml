@@ -8,6 +8,9 @@
   vars:
     ansible_become: false
   tasks:
+    - name: Read the shared variables
+      ansible.builtin.import_role: {name: celery_platform.stack.site, rolespec_validate: false}
+
     - name: Check that the lab has no real host
       celery_platform.stack._check_lab:
         starting: true
