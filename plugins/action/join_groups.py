@@ -122,7 +122,8 @@ class ActionModule(add_host.ActionModule):
 
     def _check_strategy(self) -> None:
         strategy = str(self._templar.template(self._task.get_play().strategy))
-        if problem := ansible_settings.refusal_of_play(strategy, len(self._vars["ansible_play_batch"])):
+        # The batch would not do: it loses each host that this check has already refused.
+        if problem := ansible_settings.refusal_of_play(strategy, len(self._vars["ansible_play_hosts_all"])):
             raise AnsibleActionFail(problem)
 
     def _check_aliases(self) -> None:
