@@ -65,13 +65,13 @@ def test_polling_session_does_not_repeat_a_wrong_password(host, policy):
 
 def test_lock_keeper_does_not_repeat_a_password_that_has_changed(host):
     host.variables |= {"__lock_seconds": 2, "ansible_ssh_retries": 1}
-    change = f"echo 'deploy:*:::::::' > {host.folder}/etc/shadow; : > {host.folder}/attempts"
+    change = f"echo 'deploy:*:::::::' > {host.folder}/etc/shadow"
     expired = f"until ls {host.project.home}/tmp/*/celery-platform-lock/*.warning; do sleep 0.2; done"
     local = {"delegate_to": "localhost", "vars": {"ansible_connection": "local"}, "timeout": 120}
 
     host.play({"celery_platform.stack.deploy_lock": None, "become": True}, {"shell": f"{change}; {expired}", **local})
 
-    assert host.count("attempts") == 1
+    assert host.count("failures") == 1
 
 
 @pytest.mark.parametrize(

@@ -31,8 +31,9 @@ StrictModes no
 Subsystem sftp internal-sftp
 """
 PAM = """auth requisite pam_faillock.so preauth dir={folder}/faillock
-auth optional pam_exec.so quiet expose_authtok {folder}/count
+auth optional pam_exec.so quiet expose_authtok {folder}/count attempts
 auth sufficient pam_unix.so nodelay use_first_pass
+auth optional pam_exec.so quiet expose_authtok {folder}/count failures
 auth [default=die] pam_faillock.so authfail dir={folder}/faillock
 account required pam_permit.so
 session required pam_permit.so
@@ -55,8 +56,8 @@ class HardenedHost:
         subprocess.run(["install", "-d", "-o", str(ID), self.home], check=True)
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", folder / "key"], check=True)
         hashed = subprocess.check_output(["openssl", "passwd", "-6", "-stdin"], input=PASSWORD, text=True).strip()
-        files = {"login": LOGIN, "sshd_config": SSHD, "etc/pam.d/sudo": PAM, "etc/sudoers": SUDOERS, "logins": "", "attempts": ""}
-        files["count"] = '#!/bin/sh\n[ -z "$(cat)" ] || echo attempt >> {folder}/attempts\n'
+        files = {"login": LOGIN, "sshd_config": SSHD, "etc/pam.d/sudo": PAM, "etc/sudoers": SUDOERS, "logins": ""}
+        files["count"] = '#!/bin/sh\n[ -z "$(cat)" ] || echo attempt >> {folder}/$1\n'
         files["etc/passwd"] = (
             f"root:x:0:0::{folder}/root:/bin/sh\nsshd:x:100:65534::/run/sshd:/bin/false\ndeploy:x:{ID}:{ID}::{self.home}:/bin/sh\n"
         )
@@ -64,7 +65,9 @@ class HardenedHost:
         for name, text in files.items():
             (folder / name).write_text(text.format(folder=folder))
             (folder / name).chmod(0o755 if text.startswith("#!") else 0o644)
-        (folder / "attempts").chmod(0o666)
+        for counter in (folder / "attempts", folder / "failures"):
+            counter.touch()
+            counter.chmod(0o666)
         options = f"-F none -o ProxyCommand='unshare --mount {folder}/login' -o UserKnownHostsFile={folder}/known_hosts"
         self.variables: dict[str, Any] = {
             "ansible_host": "one.invalid",
@@ -87,7 +90,7 @@ class HardenedHost:
             opened.write(f"{line}\n")
 
     def count(self, name: str) -> int:
-        """Return the number of SSH `logins`, or of `attempts` with a sudo password."""
+        """Return the number of SSH `logins`, or of `attempts` or `failures` with a sudo password."""
         return len((self.folder / name).read_text().splitlines())
 
     def recorded_input(self) -> bytes:
