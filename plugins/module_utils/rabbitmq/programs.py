@@ -1,4 +1,9 @@
-"""The Erlang programs that modules run. They are in a Python file, because Ansible sends no other files to a host with a module."""
+"""The Erlang programs that modules run. They are in a Python file, because Ansible sends no other files to a host with a module.
+
+They replace commands that RabbitMQ's tools lack, or that would start an Erlang VM for each queue or message. They call private functions
+of RabbitMQ, and depend on the field order of its records `resource`, `binding`, `exchange`, `content`, `P_basic` and, before 3.13,
+`basic_message`. docs/reference/broker-data.md has a command that lists these functions.
+"""
 
 #: Defines Applied(Replica): the index of the last log entry that a replica has applied, or -1 if it is offline.
 APPLIED_INDEX = r"""
