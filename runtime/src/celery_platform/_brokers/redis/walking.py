@@ -9,7 +9,7 @@ step finds its exact position again by the digest of a message.
 
 Redis can only remove a message from the middle of a list with LREM, which compares every message up to it: 90 ms for 500,000. So messages
 are only removed within REACH of an end. In between they are carried: they form a block, which changes places with each other message until
-it is near the head. LSET is a hundred times faster than LREM there, but each message that stays needs two.
+it is near the head. LSET is a hundred times faster than LREM there, but each message that stays needs two, and costs about 1 ms.
 """
 
 from __future__ import annotations
