@@ -2,6 +2,8 @@
 
 Ansible forks a worker for each task and host, so a value that one worker has computed would be lost to the next. The values are therefore
 files in the run's private temporary directory. None of them derives from a secret.
+
+A value that is the same for all hosts is stored once, or its searches of `hostvars` would grow with the square of the number of hosts.
 """
 
 from __future__ import annotations
