@@ -12,6 +12,10 @@ changes. docs/explanation/performance.md has the results of these workloads:
   more start.
 - Urgent tasks: bursts of ten arrive at two processes that are busy with bulk tasks of one second.
 - Beside slow tasks: two processes have a backlog under a limit of 20/s, followed by unlimited tasks of two seconds.
+
+A concurrency limit lengthens the duration because handing over a slot takes several round trips to Redis.
+
+`--broker rabbitmq --only moves` times replays of dead letters, which CPU time limits, and holding, which the worker's prefetch limits.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Compares Celery Platform with plain Celery, Taskiq, Dramatiq and RQ: `make bench`.
 
-docs/explanation/peers.md describes the method. A run rewrites its tables and its plot, and the tables of sizing.md and the README.
+bench/comparison/__init__.py describes the method. A run saves its raw results in .lab/bench/peers.json. It rewrites the tables and the
+plot of docs/explanation/peers.md, and the tables of sizing.md and the README.
 """
 
 from __future__ import annotations

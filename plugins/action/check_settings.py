@@ -224,7 +224,7 @@ class ActionModule(ActionBase):
     `runtime_secrets` one that holds its credentials. Each value is the role's variable that its template names first. Both may also
     name the attribute `connection` or `secrets` of a client in the model.
 
-    docs/development/rules.md describes the keys of an entry in `rules`.
+    plugin_utils/rules.py describes the keys of an entry in `rules`.
 
     `controller_packages` lists the Python packages that the role needs on the controller.
 

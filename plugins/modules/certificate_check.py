@@ -1,5 +1,9 @@
 #!/usr/bin/python
-"""Ansible module `certificate_check`: try a certificate and its key as services will use them. Runs on the host."""
+"""Ansible module `certificate_check`: try a certificate and its key as services will use them. Runs on the host.
+
+An interrupted run loses its handlers, so a role checks in every run that its service presents the current certificate. Certificates are
+reissued when the CA changes, so this also proves that the service has loaded the current CA.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,9 @@
     python tests/render [--base COMMIT] [INVENTORY…]
 
 An inventory is named by its path, or by the end of it, such as `quickstart` or `molecule/lab`. The exit status is 1 if anything differs.
+
+Without names, all inventories and scenarios are compared. Task arguments that need the results of other tasks are omitted, and so are
+tasks that only one side has.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""The restricted broker users that the roles create, rendered from the roles' templates and installed on the test brokers."""
+"""The restricted broker users that the roles create, rendered from the roles' templates and installed on the test brokers.
+
+The runtime's integration tests log in as these users. A test fails if the broker logs a denial, even if the code ignored the error.
+RabbitMQ tests of the transport, of serialization, of self-declared queues and of forged messages keep all permissions.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 The marker is world-readable, because hosts outside a deployment are inspected without root. Its first line is the deployment ID, and
 the other lines are the host's inventory names. The record, `<marker>.json`, describes the inventory and is readable only by root.
+
+A run that is limited to new hosts reads the ID from up to three other hosts. If it finds none without asking all hosts, it creates a
+provisional ID. So does a role in a user's own play. A later deploy replaces a provisional ID, and keeps its backups.
 """
 
 from __future__ import annotations

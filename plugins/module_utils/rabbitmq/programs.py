@@ -1,8 +1,10 @@
-"""The Erlang programs that modules run. They are in a Python file, because Ansible sends no other files to a host with a module.
+r"""The Erlang programs that modules run. They are in a Python file, because Ansible sends no other files to a host with a module.
 
 They replace commands that RabbitMQ's tools lack, or that would start an Erlang VM for each queue or message. They call private functions
 of RabbitMQ, and depend on the field order of its records `resource`, `binding`, `exchange`, `content`, `P_basic` and, before 3.13,
-`basic_message`. docs/reference/broker-data.md has a command that lists these functions.
+`basic_message`. Check them before you support a new version of RabbitMQ. This command lists the functions:
+
+    git grep -ohE '\b(rabbit\w*|amqqueue|ra|mc):\w+\(' plugins | sort -u
 """
 
 #: Defines Applied(Replica): the index of the last log entry that a replica has applied, or -1 if it is offline.

@@ -1,4 +1,20 @@
-"""The operations that run a `celery-platform` command once for each application: build it, choose its hosts, report its results."""
+"""The operations that run a `celery-platform` command once for each application: build it, choose its hosts, report its results.
+
+To add a command, follow the example of `revoke`:
+
+1. Add a command to `celery-platform`. It needs `--json`. If it changes something, it also needs `--dry-run`, and reports `changed` in its
+   JSON.
+2. Declare an `Operation` in `ON_CALL` in registry.py, with `**_RUNTIME_COMMAND`, `**_EMERGENCY` and the options `application` and
+   `format`. This generates the `celery-stack` command. Repeat the runtime command's options there, because hosts can run an older runtime.
+3. Build its arguments in `_command`. By default, an option named `queue` or `id` is the target of a change, and a command without a target
+   only reads. Of the other options, only `terminate` and `reason` are passed on.
+4. The command runs on a worker host. To use another group, change `prepare` in runtime_command.py.
+5. Copy playbooks/operations/revoke.yml, and set its `__operation_name`.
+6. Add cases to tests/unit/test_on_call.py, describe the command in docs/how-to/on-call.md, and run `make docs`.
+
+A command that does not call `celery-platform` needs its own operation module. Name it in the registry's `direct` field, and let its
+playbook import tasks/operate.yml.
+"""
 
 from __future__ import annotations
 

@@ -33,6 +33,7 @@ def test_top_level_has_at_most_ten_modules():
 def test_design_page_names_every_package_and_only_existing_files():
     page = (REPOSITORY / "docs/development/runtime-design.md").read_text()
     assert [path.parent.name for path in PACKAGE.glob("*/__init__.py") if f"`{path.parent.name}`" not in page] == []
+    page += ast.get_docstring(ast.parse((PACKAGE / "_execution/__init__.py").read_text()))
     assert [name for name in re.findall(r"`((?!runtime/)[\w/]+\.py)`", page) if not (PACKAGE / name).exists()] == []
 
 

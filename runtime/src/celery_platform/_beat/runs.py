@@ -1,4 +1,7 @@
-"""One due run of a periodic entry: its task IDs, its expiry, and the outcome of the attempts to send it."""
+"""One due run of a periodic entry: its task IDs, its expiry, and the outcome of the attempts to send it.
+
+The task IDs derive from the entry's previous run, so every beat gives a run the same ID.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,17 @@
 The application may have chosen its own subclass, so the final class is built at run time. A mixin that derives from a Celery class goes
 between the application's class and Celery's, and applies only to subclasses of that class. A mixin that derives from `Wrapper` goes in
 front of the application's class. In both groups, a later mixin wraps an earlier one.
+
+Prefer these extension points to a patch:
+
+- For a moment in the life of a worker or a task, use a Celery signal or bootstep.
+- For requests, the consumer, the pool or the result backend, use `add`.
+- For event dispatchers, `app.amqp` or `app.log`, use `extend_dispatcher`, `extend_sender` or `extend_logging`.
+- For the body of a task, use `tracer.wrap`.
+- For remote control, subclass the mailbox's `node_cls`, or add a control command.
+- For transports, serializers and codecs, use kombu's registries.
+
+A subclass that overrides a private method calls `patching.require` at start, so that a missing method is an error.
 """
 
 from __future__ import annotations

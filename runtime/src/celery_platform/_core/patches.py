@@ -1,6 +1,13 @@
 """The registry of all patches. `make docs` generates docs/reference/patches.md from it.
 
 Add a patch only where the library offers no signal, bootstep or subclass (see `_compat/extensions.py`).
+
+1. Declare it here with its target, its reason, the versions that need it, and the upstream issue.
+2. Call its `apply` method in the feature's `install` function. If it must be applied later, call `require` there instead.
+3. If it works around a defect, set `bug=True` and add a reproduction to runtime/tests/upstream.
+4. Run `make docs`.
+
+runtime/tests/integration/test_patches.py starts a worker, and fails if a library's class or module has changed without an entry.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""The rules that attribute a task's errors, or its blocked runs, to a release. docs/explanation/deploys.md describes them."""
+"""The rules that attribute a task's errors, or its blocked runs, to a release. docs/explanation/deploys.md summarizes them.
+
+The runs of a release add up over all hosts and its whole life, and a message's retries count once. The runs of releases that were rolled
+back belong to no baseline.
+"""
 
 from __future__ import annotations
 
