@@ -24,6 +24,7 @@ options:
   packages: {description: Debian packages that are needed., type: list, elements: str, default: []}
   paths: {description: "Paths that may exist, with globs (C(*)).", type: list, elements: path, default: []}
   ports: {description: "Redis configuration files, which need not exist.", type: list, elements: path, default: []}
+  needrestart: {description: "Configuration files of needrestart, which need not exist.", type: list, elements: path, default: []}
   units: {description: systemd services that may exist., type: list, elements: str, default: []}
   python_modules: {description: Python modules that the services need. The first one identifies their interpreter.,
     type: list, elements: str, default: []}
@@ -39,6 +40,10 @@ author: Celery Platform
 RETURN = r"""
 disks:
   description: For each directory, also its mount point, whether it is writable, and free_mb.
+  returned: always
+  type: list
+excluded_units:
+  description: The name prefixes of the units that the files in I(needrestart) exclude from restarts.
   returned: always
   type: list
 foreign_binds:

@@ -99,8 +99,7 @@ def celery_5_5(tmp_path_factory):
 
 
 def test_broker_plays_serve_plain_celery_with_either_ca(project, celery_5_5):
-    groups = {group: [ONE] for group in ("cache", "brokers", "redis", "rabbitmq")}
-    with lab(project, [ONE], groups, [*RABBITMQ_SECRETS, "celery_user_password", "pki_ca_passphrase"]):
+    with lab(project, [ONE], {"cache": [ONE], "brokers": [ONE]}, [*RABBITMQ_SECRETS, "celery_user_password", "pki_ca_passphrase"]):
         (project.folder / "inventory/group_vars/all/main.yml").unlink()
         write_plays(project, "redis", "rabbitmq")
         review = project.run("ansible-playbook", "playbook.yml", "--check", "--diff")

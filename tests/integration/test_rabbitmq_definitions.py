@@ -689,7 +689,6 @@ EVERYTHING = dict.fromkeys(("configure_priv", "write_priv", "read_priv"), ".*")
 LIMIT = {"name": "limit", "vhost": "billing", "pattern": "^invoices$", "definition": {"max-length": 5}}
 
 
-@pytest.mark.slow
 def test_custom_users_vhosts_and_policies_converge(define: Define, control: Control, channel: Callable[..., Any]) -> None:
     permissions = [{"vhost": vhost} | EVERYTHING for vhost in ("billing", "orders")] + [{"vhost": "unused", "read_priv": "^a$"}]
     users = [*USERS, {"name": "billing", "tags": "monitoring,policymaker", "permissions": permissions}, {"name": "plain"} | EVERYTHING]

@@ -7,6 +7,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from ansible_collections.celery_platform.stack.plugins.module_utils.probes.host import excluded_units
 
 from support.preflight import site
 
@@ -73,3 +74,20 @@ def test_only_the_hosts_brokers_are_excluded_and_its_own_settings_stay(tmp_path:
     """
     command = ["perl", "-e", script, f"{root}/etc/needrestart/conf.d/*.conf", "dbus.service", *UNITS]
     assert subprocess.run(command, check=True, capture_output=True, text=True).stdout.split() == ["dbus.service", *units]
+
+
+def test_separate_plays_keep_each_others_exclusions_and_the_site_playbook_removes_them(tmp_path: Path):
+    needrestart = tmp_path / "needrestart.conf"
+
+    def play(group, **variables):
+        """Return the files of a play that knows only its own group."""
+        probe = {"host": {"excluded_units": excluded_units(str(needrestart))}}
+        here = site(tmp_path / group, {group: ["one"]}, __common_probe=probe, **variables)
+        needrestart.write_text(here.render("packages/templates/needrestart.conf.j2"))
+        return needrestart.read_text() + here.render("packages/templates/apt-brokers.conf.j2")
+
+    *_, first_run = map(play, ("rabbitmq", "celery_worker", "redis"))
+
+    assert all(name in first_run for name in ("^rabbitmq-server", "^celery-orders-worker", "^redis-server", '"erlang"', '"redis"'))
+    assert set(map(play, ("rabbitmq", "celery_worker", "redis"))) == {first_run}
+    assert "rabbitmq" not in play("redis", __site_playbook=True)

@@ -45,7 +45,7 @@ CASES = [
     ("site.reads_source", {"ansible_run_tags": ["redis", "prometheus_rules"], "site_keep_release": False}, False),
     ("site.reads_source", {"ansible_run_tags": ["redis", "team"], "site_keep_release": False}, True),
     ("packages.vendor", {"ansible_facts": DEBIAN}, "vendor/debian13-x86_64"),
-    ("packages.brokers", {}, []),
+    ("packages.brokers", {"site_in_own_playbook": True}, []),
     ("dns.resolved", {"__common_probe": {"names": {"addresses": {"a": ["192.0.2.1"], "b": ["127.0.1.1"]}}}}, {"a": ["192.0.2.1"]}),
     (
         "pki.subject_alt_name",

@@ -74,6 +74,12 @@ def port_of(path: str) -> int | None:
     return int(found[1]) if found else None
 
 
+def excluded_units(path: str) -> list[str]:
+    """Return the name prefixes of the units that a file from needrestart.conf.j2 excludes; none if there is no such file."""
+    text = Path(path).read_text(errors="replace") if os.path.exists(path) else ""
+    return re.findall(r"qr\(\^([\w.-]{1,200})\)", text, re.ASCII)
+
+
 def listening(sockets: str, state: str) -> set[int]:
     """Return the ports of sockets in a state that other hosts reach, of one of the kernel's lists."""
     return {port for address, port, _ in sockets_in(sockets, state) if not address.is_loopback}
@@ -181,6 +187,7 @@ ARGUMENTS = {
     "packages": {"type": "list", "elements": "str", "default": []},
     "paths": {"type": "list", "elements": "path", "default": []},
     "ports": {"type": "list", "elements": "path", "default": []},
+    "needrestart": {"type": "list", "elements": "path", "default": []},
     "units": {"type": "list", "elements": "str", "default": []},
     "python_modules": {"type": "list", "elements": "str", "default": []},
     "pythons": {"type": "list", "elements": "str", "default": []},
@@ -208,6 +215,7 @@ def probe(module: AnsibleModule) -> dict[str, Any]:
         "missing_packages": [name for name in dict.fromkeys(asked["packages"]) if name not in there],
         "paths": sorted({found for path in asked["paths"] for found in (glob.glob(path) or [path]) if os.path.lexists(found)}),
         "ports": {path: port for path in asked["ports"] if (port := port_of(path))},
+        "excluded_units": [prefix for path in asked["needrestart"] for prefix in excluded_units(path)],
         "pythons": {python: version for python in dict.fromkeys(asked["pythons"]) if (version := python_version(module, python))},
         "running": [unit for unit in asked["running"] if is_running(systemctl.run(module, *state, unit).output)],
         "groups": {group: members(group) for group in asked["groups"]},

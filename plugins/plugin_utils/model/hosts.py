@@ -221,17 +221,27 @@ class Packages(Section):
         )
 
     @derived
+    def kept_units(self) -> list[str]:
+        """The prefixes that the host already excludes. A team's play keeps them, because it cannot see the roles of later plays."""
+        return [] if self.settings.flag("site_in_own_playbook") else self.model.probe.optional.excluded_units
+
+    @derived
     def brokers(self) -> list[dict[str, list[str]]]:
         """The name prefixes of the packages and units of this machine's brokers."""
         site = self.model.site
         redis = {"packages": ["redis", "valkey"], "units": ["redis-server", "redis-sentinel", "valkey-server", "valkey-sentinel"]}
         rabbitmq = {"packages": ["rabbitmq", "erlang"], "units": ["rabbitmq-server", "epmd"]}
         by_groups = {("redis", "redis_sentinel"): redis, ("rabbitmq",): rabbitmq}
-        return [broker for groups, broker in by_groups.items() if site.machine in site.inventory.members(groups)]
+        return [
+            broker
+            for groups, broker in by_groups.items()
+            if site.machine in site.inventory.members(groups) or broker["units"][0] in self.kept_units
+        ]
 
     @derived
     def rolling_units(self) -> list[str]:
         """The name prefixes of the units that only `upgrade` may restart. Ubuntu's needrestart would not ask."""
         site = self.model.site
         applications = [name for name, hosts in site.service_hosts_by_application.items() if {*hosts} & {*site.machine_names}]
-        return [unit for broker in self.brokers for unit in broker["units"]] + [f"celery-{name}-worker" for name in applications]
+        of_brokers = [unit for broker in self.brokers for unit in broker["units"]]
+        return unique([*of_brokers, *self.kept_units, *(f"celery-{name}-worker" for name in applications)])

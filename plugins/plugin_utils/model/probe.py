@@ -56,6 +56,7 @@ class Probe(Section):
 
     # probe_host
     disks = found(list[dict[str, Any]], "host.disks")
+    excluded_units = found(list[str], "host.excluded_units")
     foreign_binds = found(list[str], "host.foreign_binds")
     groups = found(dict[str, list[str]], "host.groups")
     listening = found(dict[str, list[int]], "host.listening")

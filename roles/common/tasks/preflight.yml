@@ -2,7 +2,7 @@
 - name: Check the host
   celery_platform.stack.probe_roles:
     # With those that came before in this run, which still look at what was found.
-    roles: "{{ (__probe.roles | default([]) + common_roles) | unique }}"
+    roles: "{{ (__probe.roles | default([]) + __common_checked_roles) | unique }}"
   become: true
   register: __common_probe
   when: not check_settings_without_hosts | default(false)
@@ -28,7 +28,7 @@
 
 - name: Check the settings
   celery_platform.stack.check_settings:
-    roles: "{{ common_roles }}"
+    roles: "{{ __common_checked_roles }}"
   register: __common_settings
 
 - name: Create the deploy lock

@@ -1,4 +1,6 @@
 ---
+# In a team's play, every role also applies the role packages.
+__common_checked_roles: "{{ common_roles if site_in_own_playbook else (common_roles + ['packages']) | unique }}"
 # What an image can use of this machine's configuration, which package_configuration.yml reads.
 common_pip_configuration: |
   [global]

@@ -6,6 +6,7 @@ probes:
       # What Ansible's module for apt needs.
       packages: "{{ ['python3-apt'] + (['unattended-upgrades'] if packages_unattended_upgrades else []) }}"
       paths: "{{ __packages_upgrade_paths.values() | list }}"
+      needrestart: ["{{ __packages_upgrade_paths.needrestart }}"]
 rules:
   - variable: packages_vendor
     that: not packages_vendor or __packages_lacking | length == 0
