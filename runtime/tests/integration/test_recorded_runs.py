@@ -34,6 +34,10 @@ def reset_password(secret, seconds=0):
         threading.Event().wait(600)
     if FAULT == "retries":
         raise reset_password.retry(exc=OSError(), countdown=0, max_retries=5)
+
+@app.task(name="invite")
+def invite():
+    assert not FAULT
 """
 NODE = "celery@one"
 on_redis = pytest.mark.parametrize("shop", ["redis"], indirect=True)
@@ -118,6 +122,20 @@ def test_comparison_waits_for_further_runs_after_a_first_error(shop, start):
         wait([tested], timeout=4)
         run(shop, 4)
         assert '"errors": 5' in tested.result().stdout
+
+
+@on_redis
+def test_task_with_few_errors_is_a_warning_and_is_named_with_a_broken_task(shop, start):
+    with start("old"):
+        run(shop, 30)
+        for result in [shop.producer().send_task("invite") for _ in range(30)]:
+            wait_for("the task", result.ready, why=shop.log)
+    with start("new", "raises"):
+        wait_for("the task", shop.producer().send_task("invite").ready, why=shop.log)
+        assert "Warning: invite worked before, and has failed in 1 of 1 runs" in round_trip(shop, f"--compare={NODE}").stderr
+        run(shop, 5)
+        answer = round_trip(shop, f"--compare={NODE}", "--answer", status=65).stdout.splitlines()[-1]
+    assert [found["task"] for found in json.loads(answer)["celery-platform"]["broken"]] == ["invite", "reset_password"]
 
 
 @on_redis

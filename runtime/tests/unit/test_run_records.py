@@ -13,7 +13,7 @@ from celery_platform._core import run_records
 from celery_platform._core.outcomes import Outcome
 from celery_platform._core.run_records import DAY, HOUR, MAX_NAMES, OTHERS, WEEK, Tallies, bucket, percentile
 from celery_platform._observability import run_files, run_recorder, run_summary
-from celery_platform._observability.regressions import patience, regressions
+from celery_platform._observability.regressions import patience, regressions, suspects
 from celery_platform._observability.run_recorder import Recorder
 from celery_platform._observability.run_summary import Summary
 
@@ -97,6 +97,15 @@ def totals(folder):
 def test_errors_are_attributed_to_a_release(tmp_path, before, after, is_blamed):
     worker(tmp_path, "old", before, START)
     assert blamed(worker(tmp_path, "new", after, START + 10)) == ["mail"] * is_blamed
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "is_suspect"), [("s" * 50, "e", True), ("s" * 50, "es", False), ("ess" * 20, "ee", False), ("e" * 50, "ee", False)]
+)
+def test_few_unusual_errors_make_a_task_suspect(tmp_path, before, after, is_suspect):
+    worker(tmp_path, "old", before, START)
+    new = worker(tmp_path, "new", after, START + 10)
+    assert (blamed(new), len(suspects(replies([new]), "new"))) == ([], is_suspect)
 
 
 @pytest.mark.parametrize(("elsewhere", "expected"), [("ssss", ["mail"]), ("sssee", [])])

@@ -18,6 +18,8 @@ from celery_platform._observability.run_summary import Summary
 PROOF = 10
 #: A task needs so many failed messages to count against a release. At the earlier error rate, they must be less probable than CHANCE.
 MIN_ERRORS, CHANCE = 5, 1e-4
+#: Errors that are too few to count against a release are still reported if they are less probable than this.
+SUSPICION = 0.05
 #: Seconds within which all earlier runs must have ended for a task to count as short.
 SHORT_RUN = 60
 #: A short task's run is blocked after this multiple of its longest earlier run, and at least after so many seconds.
@@ -60,15 +62,15 @@ class _Comparison:
         tally = self._tally
         return bool(self._working) and tally.failed_messages > tally.succeeded and tally.tail.count("e") > len(tally.tail) / 2
 
-    def _exceeds_chance(self) -> bool:
+    def _exceeds_chance(self, min_errors: int, chance: float) -> bool:
         errors, successes = self._tally.failed_messages, self._tally.succeeded
         rate = max(worker.life[self._name].baseline.error_rate for worker in self._working)
-        if errors < MIN_ERRORS or not 0 < rate <= 0.5:
+        if errors < min_errors or not 0 < rate <= 0.5:
             return False
         # The Chernoff bound on the probability of so many errors. Without it, a task that often fails would stop deploys by chance.
         share = errors / (errors + successes)
         surprise = errors * math.log(share / rate) + (successes * math.log((1 - share) / (1 - rate)) if successes else 0)
-        return math.exp(-surprise) < CHANCE
+        return math.exp(-surprise) < chance
 
     def _fails_in_previous_release(self) -> bool:
         tally = Tally()
@@ -94,10 +96,10 @@ class _Comparison:
         last_bucket = bucket(self._limit())
         return sum(count for index, count in self._tally.durations.items() if index <= last_bucket)
 
-    def regression(self) -> dict[str, Any] | None:
+    def regression(self, min_errors: int = MIN_ERRORS, chance: float = CHANCE) -> dict[str, Any] | None:
         """Return how the release has broken the task, if it has. The hosts' checks of 0.7.0 need `errors`, `runs` and `error`."""
         tally, found = self._tally, {"task": self._name, "release": self._release}
-        if self._mostly_fails() and self._exceeds_chance() and not self._fails_in_previous_release():
+        if self._mostly_fails() and self._exceeds_chance(min_errors, chance) and not self._fails_in_previous_release():
             return found | {"errors": tally.errors, "runs": tally.errors + tally.succeeded, "error": tally.error}
         if self._running and (longest := self._longest_earlier_run()):
             limit, in_time = self._limit(), self._ended_in_time()
@@ -126,6 +128,11 @@ def _comparisons(summaries: Mapping[str, Summary | None], release: str) -> Itera
 def regressions(summaries: Mapping[str, Summary | None], release: str) -> list[dict[str, Any]]:
     """Return the tasks that worked before a release, and mostly fail or block with it."""
     return [found for comparison in _comparisons(summaries, release) if (found := comparison.regression())]
+
+
+def suspects(summaries: Mapping[str, Summary | None], release: str) -> list[dict[str, Any]]:
+    """Return the regressions, and the tasks that look broken but have had too few runs to count against the release."""
+    return [found for comparison in _comparisons(summaries, release) if (found := comparison.regression(1, SUSPICION))]
 
 
 def patience(summaries: Mapping[str, Summary | None], release: str) -> float:

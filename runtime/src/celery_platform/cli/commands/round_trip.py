@@ -89,13 +89,18 @@ def _watch(app: Celery, workers: tuple[str, ...], peers: tuple[str, ...], second
             # A full broker must not stop the deploy that cures it.
             summaries = {}
         release = next((summary.release for worker in workers if (summary := summaries.get(worker))), None)
-        found = regressions.regressions(summaries, release) if release else []
-        patience = regressions.patience(summaries, release) if release else 0
-        if found or time.monotonic() - started >= max(seconds, patience):
-            if release is None:
-                click.echo("Warning: The release's tasks were not compared with earlier runs, because no worker reported them.", err=True)
-            return found
+        if release and regressions.regressions(summaries, release):
+            # The first task that proves the release broken ends the comparison, but the others have dead letters to replay too.
+            return regressions.suspects(summaries, release)
+        if time.monotonic() - started >= max(seconds, regressions.patience(summaries, release) if release else 0):
+            break
         time.sleep(1)
+    if not release:
+        click.echo("Warning: The release's tasks were not compared with earlier runs, because no worker reported them.", err=True)
+    for one in regressions.suspects(summaries, release) if release else ():
+        failures = printable(f"{one['task']} worked before, and has failed in {one['errors']} of {one['runs']} runs with {one['error']}")
+        click.echo(f"Warning: {failures}. These runs are too few to reject the release.", err=True)
+    return []
 
 
 @no_wait()
