@@ -241,6 +241,18 @@ def test_status_without_a_beat_host_reports_only_an_unsent_schedule(site, entrie
     assert [name for name in names if name.startswith("CeleryBeat")] == ["CeleryBeatMissing"] * entries
 
 
+@pytest.mark.parametrize(("tasks", "is_reported"), [([], True), pytest.param(["shop.tidy"], False, marks=slow)])
+def test_status_reports_a_deployed_application_without_its_tasks(site, tasks, is_reported):
+    answer = {"queues": [], "dead_letters": 0, "health": {"schedule": {"entries": 1, "report_age": 0}}}
+    code = {"celery-platform": {"tasks": ["celery.chain", "celery_platform.ping", *tasks]}}
+    site.program("celery-platform", f"echo '{json.dumps(answer)}'")
+    site.program("celery-exec", f"shift 2; [ $1 = python ] && echo '{json.dumps(code)}' || exec \"$@\"")
+
+    status = json.loads(site.run("status", "--json").stdout)
+
+    assert any("has no tasks" in problem for problem in status["problems"]) == is_reported
+
+
 def test_both_paths_give_ssh_the_same_options_and_attempts(site):
     site.program("ssh", 'case "$*" in -O*) ;; *) printf "%s\\n" "$@" >>ssh-$CELERY_STACK_DIRECT;; esac; exit 255')
     (site.folder / "hosts.yml").write_text("celery_worker: {hosts: {a: {ansible_port: 2222, ansible_ssh_retries: 1}}}")

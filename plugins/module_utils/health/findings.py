@@ -102,6 +102,7 @@ CHECKS = ALERTS | {
     "CeleryConsumersMissing": Check(WARNING, "restart", "CeleryWorkerDown"),
     "CeleryWorkerUnresponsive": Check(PROBLEM, "logs", "CeleryWorkerDown"),
     "CeleryBeatMissing": Check(PROBLEM, "deploy", "CeleryBeatStale"),
+    "CeleryTasksMissing": Check(PROBLEM, "deploy", "CeleryDeadLetters"),
     "ReleasesDiffer": Check(BLOCKING, "releases", "DeployRelease"),
     "DrainInterrupted": Check(PROBLEM, "history", "DrainHost"),
     "RotationInterrupted": Check(BLOCKING, "rotate", "RotateSecrets"),

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from ...module_utils.health.applications import parse_answer
 from ...module_utils.health.findings import Finding, distinct, failed
 from ...module_utils.health.units import PATTERNS
 from ..commands import command
@@ -56,6 +57,9 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
         rows, found = expectations.application(name).check(result, now)
         queues += rows
         findings += found
+        if rows and _lacks_tasks(fleet, host, parse_answer(result["stdout"])):
+            text = f"{name} has no tasks, so its workers store each task as a dead letter. Make the application import its task modules"
+            findings.append(Finding("CeleryTasksMissing", "", text, name))
     redundant = expectations.redundant_groups(queues)
     findings += [*check_releases(running_releases(states)), *_failures(answers), *check_redundancy(redundant)]
     if first.settings.flag("site_previous_secrets"):
@@ -136,6 +140,21 @@ def _second_calls(
         yield "old broker", _old_broker(host, answers)
     if _all(answers, "unprefixed tasks", "found") and _is_first_of_application(host):
         yield "task names", _module("registered_tasks", application=host.application)
+
+
+def _lacks_tasks(fleet: Fleet, host: str, answer: Mapping[str, Any]) -> bool:
+    """Return whether an application has a schedule or dead letters, but no task of its own. Version 0.7.0 still deployed these."""
+    health, application = answer.get("health") or {}, fleet.host(host).application
+    is_expected = answer["dead_letters"] or health.get("schedule", {}).get("entries")
+    # Importing the task modules is slow, and a recent success makes it unnecessary.
+    if not is_expected or health.get("work", {}).get("latest", {}).get("succeeded"):
+        return False
+    hosts = (one for one in map(fleet.host, fleet.members("celery_worker")) if one.application == application)
+    # The query does not see the tasks that only a worker's option imports.
+    if any("--include=" in str(worker.get("arguments")) for one in hosts for worker in one.settings.items("celery_worker_list")):
+        return False
+    tasks = fleet.call([host], lambda _: _module("registered_tasks", application=application))[host].get("tasks")
+    return tasks is not None and all(name.startswith("celery_platform.") for name in tasks)
 
 
 def _old_broker(host: Host, answers: Answers) -> Call:
