@@ -186,6 +186,14 @@ def test_stale_lock_file_is_refused_while_its_index_denies_access(shop, monkeypa
         read(shop)
 
 
+def test_relocking_is_not_advised_for_a_project_that_uv_cannot_parse(shop):
+    shop.run("lock")
+    edit(shop.manifest, 'name = "shop"', 'name = ""')
+
+    with pytest.raises(BadRequirements, match=r"Not a valid package.*Correct that file$"):
+        read(shop)
+
+
 def test_change_that_only_uv_notices_is_refused_while_its_index_is_down(shop, monkeypatch):
     shop.run("lock")
     monkeypatch.setenv("UV_HTTP_RETRIES", "0")
