@@ -441,6 +441,21 @@ def test_nested_variables_are_recognized(tmp_path):
     assert settings["lab_postgresql_extensions"] == ["vector"]
 
 
+def test_cache_variable_is_supplied_although_the_error_does_not_name_it(tmp_path):
+    lines = "import redis", "url, _ = os.getenv('REDIS_URL'), os.getenv('LOG_FILE')", "redis.from_url(url)"
+    found = inspect(tmp_path, application(*lines))
+
+    assert (found.obstacles, found.settings["celery_app_cache_url_variables"]) == ([], ["REDIS_URL"])
+
+
+def test_unset_variables_omit_those_of_libraries_and_other_services(tmp_path):
+    files = application("import sentry_sdk", "os.getenv('REGION'), sentry_sdk.init(dsn='')", "def charge(): os.environ['BILLING_ACCOUNT']")
+    found = inspect(tmp_path, files | {".env.example": "BILLING_ACCOUNT=1\nGRAFANA_USER=admin\n"})
+
+    (remark,) = (text for text in (*found.undecided, *found.unchecked) if text.startswith("Environment"))
+    assert remark.endswith(": BILLING_ACCOUNT, REGION.")
+
+
 def test_extension_that_the_labs_debian_lacks_is_an_obstacle(tmp_path):
     found = inspect(tmp_path, application("os.environ['DATABASE_URL']"), ["psycopg2", "pgvector"], is_lab=True, python="3.11")
 
@@ -484,7 +499,7 @@ def test_everything_that_is_not_carried_over_is_listed(tmp_path):
 
     text = "\n".join(inspect(tmp_path, files, ["psycopg"], variables={"REDIS_PORT": "6379"}).unchecked)
 
-    expected = ["celery_app_packages: [libpq5, libpango-1.0-0]", "compose.yml names RabbitMQ", "computed in shop.py:7", "ENV_TYPE"]
+    expected = ["Dockerfile installs libpango-1.0-0 with apt", "compose.yml names RabbitMQ", "computed in shop.py:7", "ENV_TYPE"]
     assert [part for part in (*expected, "variables set REDIS_HOST=VALUE") if part not in text] == []
 
 
@@ -501,6 +516,12 @@ def test_instrumentation_does_not_break_ordinary_code(tmp_path, code):
 
     assert found.obstacles == []
     assert "1, such as shop.mail" in str(found.summary)
+
+
+def test_lab_turns_sentry_off_if_its_dsn_is_required(tmp_path):
+    found = inspect(tmp_path, application("import sentry_sdk", "sentry_sdk.init(dsn=os.environ['SENTRY_DSN'])"), is_lab=True)
+
+    assert (found.obstacles, found.settings["celery_app_environment"]) == ([], {"SENTRY_DSN": ""})
 
 
 def test_subprocess_does_not_hide_the_applications_error(tmp_path):

@@ -39,8 +39,9 @@ def test_packages_of_a_development_image_are_ignored(tmp_path):
     assert evidence.read(tmp_path.rglob("*"), tmp_path).system_packages == {"Dockerfile": {"apt": ["file"]}}
 
 
-def test_packages_of_a_web_servers_image_are_ignored(tmp_path):
-    write(tmp_path, {"Dockerfile": "FROM python\nRUN apt-get install file", "web/Dockerfile": "FROM nginx:1\nRUN apt-get install curl"})
+@pytest.mark.parametrize("image", ["nginx:1", "debian:13"])
+def test_packages_of_another_servers_image_are_ignored(tmp_path, image):
+    write(tmp_path, {"Dockerfile": "FROM python\nRUN apt-get install file", "web/Dockerfile": f"FROM {image}\nRUN apt-get install curl"})
 
     assert list(evidence.read(tmp_path.rglob("*"), tmp_path).system_packages) == ["Dockerfile"]
 

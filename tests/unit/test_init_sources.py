@@ -4,7 +4,7 @@ import os
 
 import pytest
 from ansible_collections.celery_platform.stack.celery_stack import init, project
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import env_file, evidence, installation, manifests
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import env_file, evidence, installation, manifests, proposal
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import Answers, InspectionError
 
 from support.build_site import write
@@ -213,3 +213,28 @@ def test_hosts_run_the_teams_python(tmp_path, files, is_lab, expected):
     found.evidence = evidence.read(tmp_path.rglob("*"), tmp_path)
 
     assert (found.python, found.debian) == expected
+
+
+@pytest.fixture
+def uninstallable(tmp_path, monkeypatch):
+    """The proposal for a Django project on Python 3.12 whose requirements file cannot be used."""
+    monkeypatch.setattr(installation.Installation, "find_python", lambda _: None)
+    files = {
+        "requirements.txt": "--find-links https://packages.invalid/\ncelery\n",
+        ".python-version": "3.12",
+        "shop/celery.py": "os.environ.setdefault('DJANGO_SETTINGS_MODULE', 'shop.settings')\napp = Celery()",
+        "shop/__init__.py": "",
+        "shop/production.py": "",
+    }
+    return proposal.propose(installation.install(str(write(tmp_path / "shop", files)), tmp_path / "work"))[0]
+
+
+def test_pin_command_resolves_for_the_hosts_python(uninstallable):
+    (obstacle,) = uninstallable.obstacles
+
+    assert "--python-version 3.12" in obstacle.command
+
+
+def test_settings_module_that_was_never_loaded_is_not_written(uninstallable):
+    assert "shop.production" in str(uninstallable.summary)
+    assert "celery_app_environment" not in uninstallable.settings

@@ -27,8 +27,7 @@ def remarks(installation: Installation, loaded: Loaded) -> list[str]:
     evidence, answers = installation.evidence, installation.answers
     if answers.broker or {"celery_broker", "celery_app_broker_url"} & answers.inventory.keys():
         return []
-    launched = {name: next(iter(values)) for name, values in evidence.variables.items()}
-    examples = installation.findings.variables | evidence.samples | launched | answers.env_file | answers.variables
+    examples = installation.findings.variables | evidence.examples | answers.env_file | answers.variables
     urls = {"the application's broker_url": loaded.plain.broker_url}
     urls |= {f"the variable {name}": value for name, value in examples.items() if re.search("BROKER|AMQP|RABBIT", name)}
     found = {origin: match[1] for origin, url in urls.items() if (match := TRANSPORT.match(url))}

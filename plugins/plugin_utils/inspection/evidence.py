@@ -22,14 +22,13 @@ SAMPLE_FILE = re.compile(
 )
 ASSIGNMENT = re.compile(r"""(?m)(?:^ENV +(?=\w+ )(\w+) +|\b([A-Z][A-Z0-9_]+)=)["']?([^\s"']*[^\s"',])""")
 REFERENCE = re.compile(r"\$\{(\w+)(?::?[-=]([^}]*))?\}|\$(\w+)")
-WSGI = re.compile(r"""\bgunicorn\b.*?[\s"']([\w.]+\.wsgi(?::\w+)?)""")
 IMAGE = re.compile(r"""(?m)^(?:FROM .*\bpython:?|ARG PYTHON\w*=["']?)(3\.\d+)""")
 #: Other files that name the team's Python.
 VERSION_FILES = dict.fromkeys((".python-version", "runtime.txt"), r"\b(3\.\d+)")
 VERSION_FILES |= dict.fromkeys(("Pipfile", ".tool-versions", "mise.toml"), r"""(?m)^python(?:_version)?[ ="']+(3\.\d+)""")
 IMAGE_FILE = re.compile(r"(?i)(.*dockerfile|containerfile).*")
-#: A Dockerfile that builds only on images of other servers.
-OTHER_IMAGE = re.compile(r"(?ims)\A(?!.*python).*^FROM \S*\b(nginx|caddy|traefik|postgres|postgis|node)\b")
+#: A Dockerfile for another server, which mentions neither Python nor its tools.
+OTHER_IMAGE = re.compile(r"(?ims)\A(?!.*(python|\bpip|\buv\b|poetry|celery|requirements)).*^FROM ")
 RABBITMQ_IMAGE = re.compile(r"""(?m)^\s*image: *["']?\S*\brabbitmq\b""")
 MAX_BYTES = 256 * 1024
 
@@ -43,9 +42,6 @@ class Evidence:
     variables: dict[str, dict[str, str]] = field(default_factory=dict)
     #: Example values. They help to load the application, and are never deployed.
     samples: dict[str, str] = field(default_factory=dict)
-    sample_files: list[str] = field(default_factory=list)
-    #: The WSGI application in a gunicorn command.
-    wsgi: str = ""
     #: The Python version that the team uses, and the file that names it.
     python: tuple[str, str] | None = None
     #: For each Dockerfile, the system packages that it installs, by package manager.
@@ -57,6 +53,11 @@ class Evidence:
     def workers(self) -> list[Command]:
         """The workers' commands."""
         return [command for command in self.commands if command.is_worker]
+
+    @property
+    def examples(self) -> dict[str, str]:
+        """One value for each variable, from the launch files or else the samples."""
+        return self.samples | {name: next(iter(values)) for name, values in self.variables.items()}
 
 
 def read(files: Iterable[Path], source: Path, given: Sequence[Command] = ()) -> Evidence:
@@ -73,7 +74,6 @@ def read(files: Iterable[Path], source: Path, given: Sequence[Command] = ()) -> 
         with suppress(InspectionError):
             values = env_file.read(source / name, strict=False)
             found.samples = values | found.samples
-            found.sample_files.append(name)
             _record(found, name, [item for item in values.items() if PRODUCTION.search(item[1])])
     lines = []
     for name in names:
@@ -88,14 +88,13 @@ def read(files: Iterable[Path], source: Path, given: Sequence[Command] = ()) -> 
             found.system_packages[name] = packages
         for part, directory in _compose_services(text) if "compose" in name and name.endswith("ml") else [(text, "")]:
             plain = re.sub(r"\\\n", " ", re.sub(r"(?m)^\s*[#;].*", "", part))
-            found.wsgi = found.wsgi or "".join(WSGI.findall(plain)[:1])
             if re.search("(?i)celery|dockerfile|containerfile", name + plain):
                 _record(found, name, [(first or second, value) for first, second, value in ASSIGNMENT.findall(_expanded(plain, {}))])
                 lines += [(name, line, Path(os.path.normpath(Path(name).parent / directory))) for line in plain.splitlines()]
     # A development image has further tools, so it counts only if there is no other.
     if any(_rank(name) < 2 for name in names if IMAGE_FILE.fullmatch(Path(name).name)):
         found.system_packages = {name: packages for name, packages in found.system_packages.items() if _rank(name) < 2}
-    known = found.samples | {name: next(iter(values)) for name, values in found.variables.items()}
+    known = found.examples
     launched = [command for name, line, near in lines for command in commands.read(_expanded(line, known), name, near)]
     for one in launched:
         one.options.setdefault("--app", known.get("CELERY_APP", ""))

@@ -178,11 +178,16 @@ class Installation:
         """Return the versions to resolve pins for, oldest first."""
         return list(dict.fromkeys([*(one for one in self.debian_pythons() if Version(one) < Version(self.python)), self.python]))
 
+    @property
+    def advised_python(self) -> str:
+        """The version for which a printed command pins. Another obstacle may advise an older Python, which the pins must support too."""
+        return self.pythons()[0] if self.obstacles else self.python
+
     @cached_property
     def database(self) -> Database:
         """The application's database. Read it after the installation."""
-        launched = {name: next(iter(values)) for name, values in self.evidence.variables.items()}
-        return Database(self.packages, self.findings.imports, self.findings.variables | launched | self.evidence.samples)
+        examples = self.findings.variables | self.evidence.examples | self.evidence.samples
+        return Database(self.packages, self.findings.imports, examples)
 
     def uv(self, *arguments: str) -> str:
         """Run uv with pip's indexes. Return its error, or '' if it succeeds."""
@@ -405,11 +410,11 @@ def _pin(found: Installation, manifest: manifests.Manifest, lines: list[Line]) -
         found.announce("Resolving the dependencies")
         python, resolved = _resolve([str(line.requirement) for line in lines], found.pythons(), found.answers)
         found.pins = f"# Resolved from {own} for Python {python} or later.\n{pins.RECORD.sub('', resolved)}"
-        found.undecided.append(f"Pins: the source has none, so they were resolved from {own}. Repeat init when that file changes.")
+        found.undecided.append(f"Pins: {own} does not pin every package, so init resolved them. Repeat init when that file changes.")
         return parse(found.pins, "pins", found.directory)
     found.requirements_file = own
     if loose := unpinned(lines):
-        found.failure = Obstacle(f"{own} does not pin {loose[0]}.", upgrades.pin_command(manifest, lines, found.pythons()[0]))
+        found.failure = Obstacle(f"{own} does not pin {loose[0]}.", upgrades.pin_command(manifest, lines, found.advised_python))
     return lines
 
 
@@ -424,9 +429,7 @@ def _from_directory(source: Path, name: str, work: Path, answers: Answers, annou
     relevant = upgrades.applicable(lines, found.python)
 
     def upgrade(problem: str, wanted: list[str]) -> Obstacle:
-        # Another obstacle may advise an older Python, which the new pins must then support too.
-        python = found.pythons()[0] if found.obstacles else found.python
-        return upgrades.obstacle(problem, manifest, lines, wanted, python, RUNTIME)
+        return upgrades.obstacle(problem, manifest, lines, wanted, found.advised_python, RUNTIME)
 
     found.upgrade = upgrade
     if outdated := [need for need in needs_of(RUNTIME, ()) if conflicts(relevant, [need])]:

@@ -82,9 +82,7 @@ class Report:
     database_host: str = ""
     caches: list[str] = field(default_factory=list)
     secret_key: str = ""
-    wsgi: str = ""
     has_beat_app: bool = False
-    commands: list[str] = field(default_factory=list)
 
     @property
     def failure(self) -> str:
@@ -144,6 +142,9 @@ def _value(name: str, installation: Installation) -> str:
         return f"redis://{_marker(name)}.invalid/0"
     if "DEBUG" in name or "EAGER" in name:
         return "0"
+    # Sentry rejects a placeholder, and a sample's value would send a lab's errors to a real project.
+    if re.search("SENTRY.*(DSN|URL)", name):
+        return ""
     if value := installation.database.value(name, PASSWORD, str(work)):
         return value
     sample = evidence.samples.get(name) or next(iter(evidence.variables.get(name, ())), "")
@@ -247,9 +248,9 @@ def _guesses(installation: Installation, report: Report, values: dict[str, str])
     yield {name: _value(name, installation) for name in unset if name in mentioned}
     for placeholder in PLACEHOLDERS:
         yield {name: placeholder for name in rejected if values[name] not in PLACEHOLDERS[PLACEHOLDERS.index(placeholder) :]}
-    # An error such as None.split() names no variable, but usually concerns the last one that was read. Sentry is always optional.
-    unset = [name for name in unset if "SENTRY" not in name]
-    for names in (unset[:1], filter(database.role, unset), [name for name in unset if name in installation.evidence.samples]):
+    # An error such as None.split() names no variable. It usually concerns the last one that was read, or a server that a deploy supplies.
+    sampled = [name for name in unset if name in installation.evidence.samples]
+    for names in (unset[:1], filter(database.role, unset), filter(REDIS_VARIABLE.fullmatch, unset), sampled):
         yield {name: _value(name, installation) for name in names}
 
 
@@ -290,7 +291,7 @@ def load(installation: Installation, candidate: Candidate) -> Loaded:
     findings, answers = installation.findings, installation.answers
     modules = settings_modules(candidate, findings, installation.evidence, answers)
     loaded = _load(installation, candidate, modules)
-    if installation.failure or not modules or loaded.settings_origin.startswith("--") or _has_tasks(installation, loaded):
+    if not modules or loaded.settings_origin.startswith("--") or _has_tasks(installation, loaded):
         return loaded
     # A module named `production` may hold only overrides, which the default module imports.
     for name, origin in default_settings(candidate, findings)[:1]:

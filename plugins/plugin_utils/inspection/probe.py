@@ -12,6 +12,7 @@ import gc
 import inspect
 import json
 import os
+import re
 import sys
 import traceback
 from collections.abc import Iterator, Mapping
@@ -19,6 +20,9 @@ from contextlib import contextmanager, suppress
 from importlib import import_module
 from pathlib import Path
 from typing import Any
+
+#: Variables that are read below these files belong to a library: one that is being imported, or one with many switches of its own.
+LIBRARY = re.compile(r"importlib|/(sentry_sdk|pydantic)/")
 
 
 def watch_environment(roots: tuple[str, ...], unset: list[str]) -> None:
@@ -31,8 +35,7 @@ def watch_environment(roots: tuple[str, ...], unset: list[str]) -> None:
             return original(environment, name)
         except KeyError:
             frame = inspect.currentframe()
-            # Beyond an import, the variable belongs to the imported library.
-            while frame and "importlib" not in frame.f_code.co_filename and not frame.f_code.co_filename.startswith(roots):
+            while frame and not LIBRARY.search(frame.f_code.co_filename) and not frame.f_code.co_filename.startswith(roots):
                 frame = frame.f_back
             # os.environb has the same class, and `subprocess` looks up b"PATH".
             if isinstance(name, str) and frame and frame.f_code.co_filename.startswith(roots):
@@ -125,7 +128,7 @@ def describe_celery(app: Any) -> dict[str, Any]:
     }
 
 
-def describe_django(roots: tuple[str, ...]) -> dict[str, Any]:
+def describe_django() -> dict[str, Any]:
     """Return the facts about the Django project; none if there is no such project."""
     settings = getattr(sys.modules.get("django.conf"), "settings", None)
     if not settings or not settings.configured:
@@ -146,9 +149,7 @@ def describe_django(roots: tuple[str, ...]) -> dict[str, Any]:
         "database_host": str(database.get("HOST") or ""),
         "caches": [f"{cache.get('BACKEND')} {cache.get('LOCATION')}" for cache in settings.CACHES.values()],
         "secret_key": str(values.get("SECRET_KEY")),
-        "wsgi": settings.WSGI_APPLICATION or "",
         "has_beat_app": "django_celery_beat" in settings.INSTALLED_APPS,
-        "commands": sorted(name for name, app in commands.items() if (sys.modules[app].__file__ or "").startswith(roots)),
     }
 
 
@@ -235,7 +236,7 @@ def main(
         with section("Flask's debug mode", found):
             found |= describe_flask()
         with section("Django's settings", found):
-            found |= describe_django(roots)
+            found |= describe_django()
     with section("the pydantic settings", found):
         defaults = dict(model_variables(roots))
         unset[:0] = [name for name in defaults if name not in os.environ]

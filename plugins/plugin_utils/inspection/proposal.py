@@ -53,7 +53,6 @@ def propose(installation: Installation, *, has_cache: bool = True) -> tuple[Prop
     else:
         _missing_tasks(proposal, installation, loaded)
         _build_commands(proposal, installation, loaded)
-        _open_questions(proposal, installation, loaded)
     if not installation.allows_jit and (compilers := [name for name in ("numba", "torch") if name in loaded.plain.modules]):
         proposal.unchecked.append(
             f"Sandbox: tasks that use {listed(compilers)} may need this line in main.yml: celery_app_sandbox_allow: [jit]"
@@ -142,20 +141,14 @@ def _load_failure(installation: Installation, loaded: Loaded) -> Obstacle:
 def _system_packages(proposal: Proposal, installation: Installation) -> Iterator[str]:
     """Yield remarks on the Dockerfiles' packages. They are not copied, because Debian may lack a name, or start it as a server."""
     settings = proposal.settings | installation.answers.inventory
-    present = [str(name) for name in settings.get("celery_app_packages") or ()]
-    known = {*present, *(settings.get("celery_app_build_packages") or ())}
+    known = {*(settings.get("celery_app_packages") or ()), *(settings.get("celery_app_build_packages") or ())}
     for file, managers in installation.evidence.system_packages.items():
         for manager, names in managers.items():
-            missing = [name for name in names if name not in known]
-            if plain := [name for name in missing if manager == "apt" and "$" not in name]:
+            if missing := [name for name in names if name not in known]:
                 yield (
-                    f"System packages: {file} installs packages that the hosts will not get. Add or replace this line in main.yml, without "
-                    f"those that the application does not need: celery_app_packages: [{', '.join((*present, *plain))}]"
+                    f"System packages: {file} installs {listed(missing, len(missing))} with {manager}. "
+                    "If the application needs any of them, add Debian's package to celery_app_packages."
                 )
-                present += plain
-                known |= {*plain}
-            if others := [name for name in missing if name not in plain]:
-                yield f"System packages: {file} installs {listed(others)} with {manager}. Add Debian's equivalents to celery_app_packages."
 
 
 def _python(proposal: Proposal, installation: Installation) -> None:
@@ -277,14 +270,3 @@ def _migration(proposal: Proposal, installation: Installation, findings: Finding
             proposal.unchecked.append(f"Migrations: `{programs[0]} heads` failed, so none run. Set celery_app_deploy_commands.")
     else:
         proposal.undecided.append("Migrations: none were found. If the application has a database, set celery_app_deploy_commands.")
-
-
-def _open_questions(proposal: Proposal, installation: Installation, loaded: Loaded) -> None:
-    report, ask = loaded.marked, proposal.undecided.append
-    if report.wsgi:
-        wsgi = installation.evidence.wsgi or ":".join(report.wsgi.rsplit(".", 1))
-        companion = f'{{name: web, command: "gunicorn {wsgi} --bind 127.0.0.1:8000"}}'
-        missing = "" if "gunicorn" in installation.packages else "gunicorn to the dependencies, and "
-        ask(f"Web server: none is configured. To run one, add {missing}{companion} to celery_app_companions.")
-    if report.commands:
-        ask(f"Management commands: some may belong in celery_app_deploy_commands or celery_app_companions: {listed(report.commands)}.")

@@ -21,7 +21,7 @@ REDIS_HOST = re.compile(r"(\w+_)?(REDIS|VALKEY)_?(\w+_)?(HOST|HOSTNAME|SERVER|AD
 #: Django's paths that the services or the build commands write to.
 WRITTEN_PATHS = ("STATIC_ROOT", "MEDIA_ROOT", "the database")
 #: The number of unset variables that a remark lists.
-LISTED_VARIABLES = 60
+LISTED_VARIABLES = 120
 
 
 def set_command(names: Iterable[str], secrets: Iterable[str] = ()) -> str:
@@ -78,11 +78,10 @@ def _redis(proposal: Proposal, installation: Installation, loaded: Loaded, unset
             f"deployment's Redis requires a login. Make that code read REDIS_URL, or name a server of your own: {set_command(hosts)}"
         )
     elif uses_redis and not has_server:
-        problem = (
-            "The application uses Redis outside Celery, but reads no variable for a whole URL, so it cannot log in to the deployment's."
+        proposal.unchecked.append(
+            "Redis: the application uses it outside Celery, but init found no variable for a whole URL, which the deployment's login "
+            "requires. List that variable in celery_app_cache_url_variables, or give the application a server of your own."
         )
-        problem += " Make it read REDIS_URL, or give it a server of your own."
-        proposal.unchecked.append(f"Redis: {problem}{reads(loaded, 'REDIS|CACHE')}")
 
 
 def _database(proposal: Proposal, installation: Installation, loaded: Loaded, unset: list[str]) -> list[str]:
@@ -93,7 +92,7 @@ def _database(proposal: Proposal, installation: Installation, loaded: Loaded, un
     is_given = any(database.role(name) in ("url", "host") or re.match("postg|mysql", value) for name, value in answers.variables.items())
     has_url = any(database.role(name) == "url" for name in names)
     if report.database == "sqlite3" and (found.kind != "sqlite" or not has_url):
-        proposal.undecided.append(f"Database: it is SQLite, which works on one host only.{reads(loaded, '(^|_)(DB|DATABASE|SQL)(_|$)')}")
+        proposal.undecided.append("Database: it is SQLite, which works on one host only.")
         return []
     if not (names or is_given or report.database not in ("", "dummy")):
         if found.kind != "sqlite" and not report.is_django:
@@ -163,12 +162,10 @@ def _others(proposal: Proposal, installation: Installation, loaded: Loaded, sett
     elif missing:
         problem = f"The application does not start without {listed(missing)}. Set them, or repeat init with --env-file."
         proposal.obstacles.append(Obstacle(problem, set_command(missing)))
-    evidence, settled = installation.evidence, settled | {*missing, *proposal.variables()}
-    launched = [name for name in evidence.variables if name in (*loaded.read, *installation.findings.variables)]
-    files = {*evidence.sample_files, *(file for name in launched if name not in settled for file in evidence.variables[name].values())}
-    if others := {name for name in (*evidence.samples, *launched) if name not in settled and not env_file.RESERVED.fullmatch(name)}:
-        proposal.undecided.append(f"Environment: these variables in {listed(files)} are not set: {listed(others)}.")
-    defaulted = [name for name in _unset(loaded) if name not in settled | others and not env_file.RESERVED.fullmatch(name)]
+    # Tasks may read further variables. Those that the team's files set are unlikely to belong to a script.
+    documented = installation.findings.variables.keys() & installation.evidence.examples.keys()
+    defaulted = {*_unset(loaded), *documented} - {*settled, *missing, *proposal.variables()}
+    defaulted -= set(filter(env_file.RESERVED.fullmatch, defaulted))
     if defaulted and not loaded.plain.error:
         proposal.unchecked.append(
             "Environment: these variables are read but not set, so their defaults apply, which may be meant for development: "
@@ -229,9 +226,3 @@ def _unset(loaded: Loaded) -> list[str]:
     # Some libraries also look up NAME_FILE for each variable.
     twins = {f"{name}_FILE" for name in (*loaded.plain.unset, *loaded.variables)}
     return [name for name in loaded.plain.unset if name not in twins and name != SETTINGS]
-
-
-def reads(loaded: Loaded, pattern: str) -> str:
-    """Return a sentence that names the unset variables that match a pattern, or an empty string."""
-    names = listed(name for name in _unset(loaded) if re.search(pattern, name))
-    return f" The application reads {names}." if names else ""
