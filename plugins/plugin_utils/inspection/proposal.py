@@ -122,7 +122,7 @@ def _source(proposal: Proposal, installation: Installation, findings: Findings, 
 def _load_failure(installation: Installation, loaded: Loaded) -> Obstacle:
     error, evidence = loaded.plain.error, variables.failure_evidence(loaded)
     if loaded.settings_module and loaded.variables.get(SETTINGS) != loaded.production.get(SETTINGS):
-        evidence += f"\nIt was loaded with the settings {loaded.settings_module}, which are a guess and not in the inventory."
+        evidence += f"\nIt was loaded with the settings {loaded.settings_module}, a guess that is written only if --settings confirms it."
     if CONNECTION_ERROR.search(error):
         problem = "The application connects to a server while it loads, so only a deploy can check it, and its queues are unknown"
     elif load_errors.MISSING_LIBRARY.search(error):
