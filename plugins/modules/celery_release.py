@@ -377,12 +377,13 @@ def included(folder: Path, include: tuple[str, ...], exclude: tuple[str, ...]) -
                 yield path
 
 
-def environment_files(folder: Path, packed: Iterable[Path]) -> list[str]:
-    """Return the .env files beside what is packed that are not; samples of them are of no use where it runs."""
+def environment_files(folder: Path, packed: Iterable[Path], exclude: Iterable[str] = ()) -> list[str]:
+    """Return the .env files that lie beside the packed files and were left out, except samples and those that `exclude` names."""
     packed = set(packed)
     folders = {folder} | {parent for path in packed for parent in path.parents if parent.is_relative_to(folder)}
     found = {path for one in folders for pattern in DOTENV for path in one.glob(pattern) if path.is_file()}
-    return sorted(str(path.relative_to(folder)) for path in found - packed if path.suffix not in SAMPLES)
+    names = (path.relative_to(folder) for path in found - packed if path.suffix not in SAMPLES)
+    return sorted(str(name) for name in names if not exclusions.is_excluded(name, exclude))
 
 
 def chosen_files(source: Path, exclude: tuple[str, ...] = (), include: tuple[str, ...] = (), private: Iterable[str] = ()) -> list[Path]:
@@ -665,7 +666,7 @@ def work(module: AnsibleModule, dest: Path) -> None:
             "metadata and entry points are unavailable. Add a [build-system] table, or set celery_app_install: false if you do not need "
             "them."
         )
-    left_out = environment_files(source, files) if source.is_dir() else []
+    left_out = environment_files(source, files, exclude) if source.is_dir() else []
     if left_out:
         module.warn(
             f"These files in {source} were not deployed, because they usually contain secrets: {', '.join(left_out)}. Move their values "

@@ -442,6 +442,7 @@ def test_environment_files_are_named_and_can_be_asked_for(source: Path, runtime:
     write(source, {"build/page.html": "x", "build/page.map": "x"})
 
     assert celery_release.environment_files(source, celery_release.chosen_files(source)) == [".env", "shop/.env.prod"]
+    assert celery_release.environment_files(source, celery_release.chosen_files(source), ["/.env"]) == ["shop/.env.prod"]
 
     include = (".env", "build/*.html")
     asked = set(opened(packed(source, runtime, include=include))) - set(opened(packed(source, runtime)))

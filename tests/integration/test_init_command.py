@@ -43,15 +43,15 @@ def contents(folder):
 
 def test_project_gets_its_own_directory_and_the_imported_variables(tmp_path):
     files = {"requirements.txt": "celery==5.7.0\n", "shop.py": APPLICATION, "Procfile": "worker: celery -A shop worker\n"}
-    files["live.env"] = "".join(f"{name}='{value}'\n" for name, value in VARIABLES.items()) + "CELERY_BROKER_URL=redis://old\n"
+    files[".env.production"] = "".join(f"{name}='{value}'\n" for name, value in VARIABLES.items()) + "CELERY_BROKER_URL=redis://old\n"
     write(tmp_path, files)
 
-    status, output = init(tmp_path, "--env-file=live.env", "-vvv")
+    status, output = init(tmp_path, "--env-file=.env.production", "-vvv")
 
     assert (status, "shop (Procfile)" in output, "hunter2" in output) == (0, True, False), output
     assert set(os.listdir(tmp_path)) == {*files, "celery-stack"}
     assert [path.name for path, text in contents(tmp_path / "celery-stack").items() if "hunter2" in text] == ["vault.yml"]
-    assert "celery_app_exclude: [/live.env]" in (tmp_path / "celery-stack/inventory/group_vars/all/main.yml").read_text()
+    assert "celery_app_exclude: [/.env.production]" in (tmp_path / "celery-stack/inventory/group_vars/all/main.yml").read_text()
     shown = [Path(sys.executable).with_name("ansible"), "app1", "-i", tmp_path / "celery-stack/inventory", "-m", "debug", "-a"]
     shown.append("msg={{ celery_app_environment | combine(celery_app_secret_environment) }}")
     output = subprocess.check_output(shown, cwd=tmp_path, env={"LANG": "C.UTF-8"}, stdin=subprocess.DEVNULL, text=True)

@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import Any
 
 from ...module_utils.builds.requirements_file import without_logins
-from ...modules.celery_release import DOTENV
 from .. import paths
 from ..inventories.application_environment import PLAIN, SECRET
 from ..inventories.variable_files import VariableFile
@@ -252,8 +251,8 @@ class Initialization:
             target.record = replace(record, settings=deepcopy(found.settings))
         target.merge(found, forced, is_complete=not loaded.plain.error)
         target.add({name: value for name, value in imported.items() if name not in loaded.production}, options["accept"] or ())
-        # Releases omit only the usual names of such a file.
-        if options["env_file"] and (file := Path(options["env_file"]).resolve()).is_relative_to(top) and not any(map(file.match, DOTENV)):
+        # Releases omit only the usual names of such a file, and a deploy would advise importing it again.
+        if options["env_file"] and (file := Path(options["env_file"]).resolve()).is_relative_to(top):
             target.main.set("celery_app_exclude", [*dict.fromkeys((*current.get("celery_app_exclude", ()), f"/{file.relative_to(top)}"))])
         target.record.answers |= chosen
         target.save(found)
