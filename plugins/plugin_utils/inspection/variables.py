@@ -164,8 +164,8 @@ def _others(proposal: Proposal, installation: Installation, loaded: Loaded, sett
         proposal.obstacles.append(Obstacle(problem, set_command(missing)))
     # Tasks may read further variables. Those that the team's files set are unlikely to belong to a script.
     documented = installation.findings.variables.keys() & installation.evidence.examples.keys()
-    defaulted = {*_unset(loaded), *documented} - {*settled, *missing, *proposal.variables()}
-    defaulted -= set(filter(env_file.RESERVED.fullmatch, defaulted))
+    settled = {*settled, *missing, *proposal.variables()}
+    defaulted = {name for name in (*_unset(loaded), *documented) if name not in settled and not env_file.RESERVED.fullmatch(name)}
     if defaulted and not loaded.plain.error:
         proposal.unchecked.append(
             "Environment: these variables are read but not set, so their defaults apply, which may be meant for development: "
