@@ -238,3 +238,11 @@ def test_pin_command_resolves_for_the_hosts_python(uninstallable):
 def test_settings_module_that_was_never_loaded_is_not_written(uninstallable):
     assert "shop.production" in str(uninstallable.summary)
     assert "celery_app_environment" not in uninstallable.settings
+
+
+@pytest.mark.parametrize("manifest", [{"requirements.in": "celery"}, {"pyproject.toml": "[dependency-groups]\nmain = ['celery']"}])
+def test_export_command_resolves_for_the_teams_python(tmp_path, manifest):
+    shop = write(tmp_path / "shop", manifest | {"Dockerfile": "FROM python:3.12", "shop.py": "app = Celery()"})
+
+    with pytest.raises(InspectionError, match=r"uv pip compile --python-version 3\.12 "):
+        installation.install(str(shop), tmp_path / "work")

@@ -352,7 +352,8 @@ def _copy(source: Path, name: str, work: Path, answers: Answers) -> tuple[Instal
         one for one in candidates if one.origin != SEARCHED or any(file.is_relative_to(one.root) for file in findings.task_files)
     ] or candidates
     launchers = [source / worker.near for worker in evidence.workers]
-    manifest = manifests.governing(candidates[0].file.parent, source, files, launchers, answers.requirements)
+    python = answers.python or max(evidence.python[0] if evidence.python else pins.DEFAULT_PYTHON, min(DEBIAN_PYTHONS), key=Version)
+    manifest = manifests.governing(candidates[0].file.parent, source, files, launchers, answers.requirements, python)
     if not (root := candidates[0].root).is_relative_to(manifest.directory):
         if not manifest.file.endswith(".txt"):
             raise Question("requirements", f"{candidates[0]} is imported from above its {manifest.file}. Export a requirements file.")

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from ...module_utils.builds import lock_file
 from ...module_utils.builds.build_system import pyproject
+from ...module_utils.builds.pins import DEFAULT_PYTHON
 from ...module_utils.builds.requirements_file import decoded, project_name
 from .questions import InspectionError, Question
 from .search import DEVELOPMENT, PRODUCTION
@@ -27,7 +28,7 @@ EXPORTS = {
     "Pipfile": "pipenv lock",
     "pdm.lock": "pdm export --prod -o requirements.txt",
     "requirements.lock": "cp requirements.lock requirements.txt",
-    "requirements.in": "uv pip compile requirements.in -o requirements.txt",
+    "requirements.in": "uv pip compile --python-version {python} requirements.in -o requirements.txt",
     **dict.fromkeys(("pylock.toml", "pixi.lock", "environment.yml"), "pip list --format=freeze > requirements.txt"),
 }
 
@@ -64,10 +65,13 @@ class Manifest:
         return {kind: [name for name, needs in table.items() if is_needed(name, needs)] for kind, table in kinds.items()}
 
 
-def governing(module: Path, source: Path, files: Sequence[Path], launchers: Sequence[Path], answer: str) -> Manifest:
+def governing(
+    module: Path, source: Path, files: Sequence[Path], launchers: Sequence[Path], answer: str, python: str = DEFAULT_PYTHON
+) -> Manifest:
     """Return the nearest manifest at or above a module's directory. Only a workspace's root may be above the source.
 
-    `launchers` are the directories of the workers' start scripts, and `answer` is the value of --requirements.
+    `launchers` are the directories of the workers' start scripts, and `answer` is the value of --requirements. A printed
+    command resolves for the version `python`, because uv would take the newest one on this machine.
 
     Raises:
         InspectionError: if there is none, or its format is not supported.
@@ -76,13 +80,13 @@ def governing(module: Path, source: Path, files: Sequence[Path], launchers: Sequ
         path = Path(os.path.normpath(source / answer))
         if not path.is_file():
             raise InspectionError(f"The requirements file {path} does not exist. --requirements is relative to the source.")
-        _refuse_format(path)
+        _refuse_format(path, python)
         if path.suffix == ".txt":
             return Manifest(source, os.path.relpath(path, source), source)
         if path.name not in lock_file.TOOLS and (found := _in_workspace(path.parent)):
             return found
     for directory in (one for one in (module, *module.parents) if one.is_relative_to(source)):
-        if found := _in_workspace(directory) or _in_directory(directory):
+        if found := _in_workspace(directory) or _in_directory(directory, python):
             return found if not answer or found.directory / found.file == path else Manifest(path.parent, path.name, path.parent)
     others = [file for file in files if re.search(r"requirements.*\.txt$", str(file.relative_to(source))) and _is_applications(file)]
     beside = [file for file in others if file.parent in launchers and file.name == "requirements.txt"]
@@ -101,10 +105,11 @@ def _refusal(problem: str, directory: Path, command: str) -> InspectionError:
     return InspectionError(f"{problem}. Run this in {directory}, and then run init again: {command}")
 
 
-def _refuse_format(file: Path) -> None:
+def _refuse_format(file: Path, python: str) -> None:
     if file.name in EXPORTS and file.is_file():
         has_options = file.suffix == ".in" and re.search(rb"(?m)^(-[if]|--[\w-]*(index-url|find-links|binary))", file.read_bytes())
-        raise _refusal(f"{file.name} is not supported", file.parent, " ".join([EXPORTS[file.name], *(KEEP_OPTIONS if has_options else ())]))
+        command = " ".join([EXPORTS[file.name].format(python=python), *(KEEP_OPTIONS if has_options else ())])
+        raise _refusal(f"{file.name} is not supported", file.parent, command)
 
 
 def _members(root: Path) -> set[Path]:
@@ -128,11 +133,11 @@ def _in_workspace(directory: Path) -> Manifest | None:
     return Manifest(root, "uv.lock", directory)
 
 
-def _in_directory(directory: Path) -> Manifest | None:
+def _in_directory(directory: Path, python: str) -> Manifest | None:
     if supported := next((name for name in SUPPORTED if _is_applications(directory / name)), None):
         return Manifest(directory, supported, directory)
     for name in EXPORTS:
-        _refuse_format(directory / name)
+        _refuse_format(directory / name, python)
     tables = pyproject(directory)
     project, poetry = tables.get("project", {}), tables.get("tool", {}).get("poetry", {})
     if project.get("dependencies") or "dependencies" in project.get("dynamic", ()) or poetry.get("dependencies"):
@@ -140,7 +145,7 @@ def _in_directory(directory: Path) -> Manifest | None:
     if (directory / "setup.py").is_file() and not (directory / "__init__.py").exists():
         return Manifest(directory, "setup.py", directory)
     if groups := [name for name in tables.get("dependency-groups", {}) if re.fullmatch(r"[\w.-]+", name) and not DEVELOPMENT.search(name)]:
-        command = f"uv pip compile --group {' --group '.join(groups)} -o requirements.txt"
+        command = f"uv pip compile --python-version {python} --group {' --group '.join(groups)} -o requirements.txt"
         raise _refusal("pyproject.toml has only dependency groups, and no lock file", directory, command)
     return None
 
