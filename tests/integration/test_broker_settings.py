@@ -82,6 +82,21 @@ def test_own_certificate_needs_only_the_names_and_purposes_in_use(tmp_path, grou
     assert inventory.value("__pki.purposes") == {"host": ["serverAuth", *["clientAuth"] * needs_client], "client": []}
 
 
+@pytest.mark.parametrize(
+    ("settings", "address"),
+    [
+        ({}, "mq.example.org"),
+        ({"celery_broker": "rabbitmq", "rabbitmq_tls_name": ""}, "mq.example.org"),
+        ({"redis_bind": "0.0.0.0"}, "127.0.0.1"),
+    ],
+)
+def test_workers_beside_a_broker_use_a_name_that_its_own_certificate_must_have(tmp_path, settings, address):
+    inventory = site(tmp_path, ONE_HOST | {"rabbitmq": ["one"], "pki": ["one"]}, **RABBITMQ, **OWN_CA, **settings)
+
+    assert f"@{address}:" in inventory.value("celery_app_broker_url")
+    assert set(inventory.value("__pki.required_names")) - {"rabbitmq.internal"} == {"mq.example.org", address}
+
+
 def test_unsuitable_certificate_is_refused_once_with_the_fix(tmp_path):
     inventory = site(
         tmp_path,

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from ..values.addresses import local_address
+
 if TYPE_CHECKING:
     from .deployment import Deployment
     from .inputs import Settings
@@ -29,6 +31,20 @@ def _address(settings: Settings, variable: str, clients: str) -> Need:
     return name, f"{clients} to {name}. To use a name that the certificate has, set {variable}"
 
 
+def _verifies_address(settings: Settings, broker: str) -> bool:
+    """Return whether the applications compare a team's certificate with the address at which they reach a broker."""
+    has_own_certificate = settings.flag(f"{broker}_tls") and not settings.switch("pki_private_ca")
+    return has_own_certificate and (broker == "redis" or not settings.text("rabbitmq_tls_name"))
+
+
+def address_on_host(settings: Settings, broker: str) -> str:
+    """Return the address at which applications reach a single broker on their own host. Few CAs certify the loopback address."""
+    binds = settings.items(f"{broker}_bind")
+    if _verifies_address(settings, broker) and (address := settings.text(f"{broker}_address")) in binds:
+        return address
+    return local_address(binds)
+
+
 def server_names(model: Deployment, settings: Settings) -> Iterator[Need]:
     """Yield the names under which something connects to this host's services."""
     is_monitored = bool(settings.group("monitoring"))
@@ -43,6 +59,12 @@ def server_names(model: Deployment, settings: Settings) -> Iterator[Need]:
         if len(settings.group("rabbitmq")) > 1:
             name = settings.text("rabbitmq_host")
             yield name, f"The other RabbitMQ nodes verify the name {name}, which is rabbitmq_host"
+    for broker in ("redis", "rabbitmq"):
+        has_clients = any(map(settings.in_group, settings.items(f"{broker}_client_groups")))
+        if not (_runs(settings, broker) and len(settings.group(broker)) == 1 and has_clients and _verifies_address(settings, broker)):
+            continue
+        if (name := address_on_host(settings, broker)) != settings.text(f"{broker}_address"):
+            yield name, f"This host's applications connect to {name}, unless {broker}_bind lists {broker}_address"
     if is_monitored and settings.flag("exporters_tls") and "exporters" in model.site.roles:
         yield _address(settings, "exporters_address", "Prometheus connects")
     for variable in ("pki_names", "pki_addresses"):

@@ -10,9 +10,10 @@ from typing import Any, ClassVar
 from urllib.parse import quote, urlencode
 
 from ....module_utils.formats.receivers import Receiver
-from ...values.addresses import endpoint, local_address
+from ...values.addresses import endpoint
 from ...values.containers import shell_exports
 from ..accounts import Login, of_purpose, shared_passwords
+from ..certificate_needs import address_on_host
 from ..connections import CONNECTION_ORIGINS, Connection, Server, broker_aliases
 from ..inputs import UndefinedError, unique
 from ..section import derived
@@ -48,7 +49,7 @@ class Connections(Base):
         """Return the local endpoint of a broker if this machine runs its only node."""
         if self.settings.group(broker) != [self.model.site.machine]:
             return ()
-        return (endpoint(local_address(self.settings.items(f"{broker}_bind")), self.settings.port(f"{broker}_port")),)
+        return (endpoint(address_on_host(self.settings, broker), self.settings.port(f"{broker}_port")),)
 
     def _redis(self, database: str) -> Server:
         sentinels, tls = tuple(self.settings.items("redis_sentinel_endpoints")), self.settings.flag("redis_tls")
@@ -101,7 +102,7 @@ class Connections(Base):
             return {}
         host, scheme, query = redis.cache_hosts[0], "redis", ""
         address = redis.group_addresses[settings.group("redis").index(host)]
-        address = local_address(settings.items("redis_bind")) if self._local_endpoints("redis") else address
+        address = address_on_host(settings, "redis") if self._local_endpoints("redis") else address
         if settings.flag("redis_tls"):
             files = {"ssl_ca_certs": "pki_ca_file", "ssl_certfile": "pki_client_certificate_file", "ssl_keyfile": "pki_client_key_file"}
             scheme, query = "rediss", "?" + urlencode({option: settings.text(name) for option, name in files.items()}, safe="/")
