@@ -8,6 +8,7 @@ import os
 import subprocess
 import sys
 import zipfile
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -76,8 +77,12 @@ class Host:
 
     def leftovers(self):
         """Return the agents and the forks of Ansible that still run."""
-        links = [link for link in Path("/proc").glob("[0-9]*/cwd") if os.access(link, os.F_OK)]
-        return [link for link in links if os.path.realpath(link) == str(self.folder)]
+        found = []
+        for process in Path("/proc").glob("[0-9]*"):
+            with suppress(OSError):
+                if (process / "cwd").readlink() == self.folder:
+                    found.append(process)
+        return found
 
 
 @pytest.fixture
