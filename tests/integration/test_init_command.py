@@ -49,6 +49,7 @@ def test_project_gets_its_own_directory_and_the_imported_variables(tmp_path):
     status, output = init(tmp_path, "--env-file=.env.production", "-vvv")
 
     assert (status, "shop (Procfile)" in output, "hunter2" in output) == (0, True, False), output
+    assert "celery_app_state_folders" in output.partition("Not checked or not carried over:")[2]
     assert set(os.listdir(tmp_path)) == {*files, "celery-stack"}
     assert [path.name for path, text in contents(tmp_path / "celery-stack").items() if "hunter2" in text] == ["vault.yml"]
     assert "celery_app_exclude: [/.env.production]" in (tmp_path / "celery-stack/inventory/group_vars/all/main.yml").read_text()

@@ -37,7 +37,8 @@ ANSWERS = {
 #: The options that give commands, with the settings that each decides.
 COMMANDS = {"worker": (*ANSWERS["application"], "celery_worker_list"), "beat": ("celery_beat_scheduler", "celery_beat_max_interval")}
 NEVER_CHECKED = (
-    "No host or server was contacted, and no task or deploy command was run. The hosts may lack a library that this machine has."
+    "No host or server was contacted, and no task or deploy command was run. The hosts may lack a library that this machine has. "
+    "Releases are read-only, so list the source directories that tasks write to in celery_app_state_folders."
 )
 
 
