@@ -186,8 +186,9 @@ def test_stale_lock_file_is_refused_while_its_index_denies_access(shop, monkeypa
         read(shop)
 
 
-def test_relocking_is_not_advised_for_a_project_that_uv_cannot_parse(shop):
+def test_relocking_is_not_advised_for_a_project_that_uv_cannot_parse(shop, monkeypatch):
     shop.run("lock")
+    monkeypatch.setenv("COLUMNS", "30")
     edit(shop.manifest, 'name = "shop"', 'name = ""')
 
     with pytest.raises(BadRequirements, match=r"Not a valid package.*Correct that file$"):

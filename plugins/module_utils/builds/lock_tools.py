@@ -29,7 +29,9 @@ IGNORED_VARIABLES = ("VIRTUAL_ENV", "PYTHONPATH", "PYTHONHOME", "UV_FROZEN", "UV
 
 def run(command: Sequence[str], path: Path) -> subprocess.CompletedProcess[str]:
     """Run a command in a lock file's directory. Raises OSError if it cannot be started."""
-    environment = {name: value for name, value in os.environ.items() if name not in IGNORED_VARIABLES} | {"NO_COLOR": "1"}
+    environment = {name: value for name, value in os.environ.items() if name not in IGNORED_VARIABLES}
+    # Only the last lines of an error are shown, so they must not depend on the terminal's width.
+    environment |= {"NO_COLOR": "1", "UV_NO_WRAP": "1"}
     return subprocess.run(  # noqa: S603
         command, cwd=path.parent, env=environment, capture_output=True, text=True, errors="replace", stdin=subprocess.DEVNULL, check=False
     )

@@ -126,7 +126,7 @@ def variables(environment: Mapping[str, str], option_lines: str) -> dict[str, st
         option_lines: The options of the application's requirements.
     """
     result = {name: value for name, value in environment.items() if name in CACHE_VARIABLES or not name.startswith(("UV_", "SSL_CLIENT_"))}
-    result |= host_configuration.uv_variables(environment, option_lines) | {"UV_NO_CONFIG": "1", "UV_NO_SOURCES": "1"}
+    result |= host_configuration.uv_variables(environment, option_lines) | {"UV_NO_CONFIG": "1", "UV_NO_SOURCES": "1", "UV_NO_WRAP": "1"}
     timeout = environment.get("PIP_TIMEOUT") or environment.get("PIP_DEFAULT_TIMEOUT", "")
     if re.fullmatch(r"\d+(\.\d*)?", timeout):
         result["UV_HTTP_TIMEOUT"] = str(math.ceil(float(timeout)))

@@ -40,9 +40,9 @@ def check_current(uv: Sequence[str], path: Path, warn: Callable[[str], None]) ->
     if not checked.returncode:
         return
     error, projects = lock_tools.error_of(checked), list(_projects(path, lock))
-    if re.search(r"Failed to parse: \S*pyproject\.toml", error):
+    if re.search(r"(?m)^error: Failed to parse: .*pyproject\.toml", checked.stderr):
         # `uv lock` would fail in the same way.
-        raise BadRequirements(f"{path.name}: uv cannot read its project: {error.rstrip('.')}. Correct that file")
+        raise BadRequirements(f"{path.name}: uv cannot read its project: {error}. Correct that file")
     relock = RELOCK
     if own := uv_settings.recorded_by_relocking():
         relock += f". Run it without {' and '.join(own)}, unless the lock file should record those indexes and options"
