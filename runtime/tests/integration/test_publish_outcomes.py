@@ -3,9 +3,13 @@
 The transports' own timeouts are set to an hour, so a call that ignores the deadline hangs.
 """
 
+import _ssl
+import ctypes
+import errno
 import pickle
 import signal
 import socket
+import ssl
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -18,7 +22,7 @@ from kombu.exceptions import OperationalError
 from celery_platform._beat.report_store import store_for
 from celery_platform._beat.tracking import Tracker
 from celery_platform._bootstrap import configuration, startup
-from celery_platform._brokers import writes
+from celery_platform._brokers import lookups, writes
 from celery_platform._observability.periodic_report import Report
 from celery_platform.exceptions import OutcomeUnknown
 from celery_platform.settings import SecretStr, Settings
@@ -26,6 +30,7 @@ from support.outages import alarm, without_majority
 from support.permissions import APPLICATION, PASSWORD, PRODUCER
 from support.relay import Relay
 from support.sentinels import MASTER, Servers
+from support.sites import free_port
 from support.targets import only_in_test_all, slow_cases
 
 __all__ = ["alarm"]
@@ -160,6 +165,18 @@ def test_pooled_connections_skip_a_silent_node(two_nodes, site):
     assert queued(site) == ["before"] * 3 + ["after"] * 3
 
 
+def test_node_that_timed_out_is_tried_while_the_other_node_refuses(restricted_rabbitmq, site):
+    with Relay(restricted_rabbitmq) as relay:
+        urls = f"{relay.url};amqp://{APPLICATION}@127.0.0.1:{free_port()}"
+        app = sender(urls, 3, broker_password=SecretStr(PASSWORD), declare_queues=False)
+        app.conf.broker_connection_timeout = 1
+        relay.hold()
+        assert_not_sent(app)
+        relay.release()
+        app.send_task("after")
+    assert queued(site) == ["after"]
+
+
 @only_in_test_all
 def test_beat_report_leaves_a_silent_node(two_nodes, redis_url):
     app, first = two_nodes
@@ -186,6 +203,21 @@ def test_deadline_covers_dns(request, redis_url, monkeypatch, broker):
     assert_not_sent(app)
     answers.set()
     app.send_task("after")
+
+
+def test_new_tls_connection_does_not_inherit_the_error_of_a_broken_connection(tmp_path):
+    # Python 3.13 with OpenSSL 3.5 leaves this system error in the thread's queue. Older versions need it added.
+    openssl, system_library = ctypes.CDLL(getattr(_ssl, "__file__", None)), 2
+    with Servers(tmp_path, tls=True) as servers, socket.create_connection(("127.0.0.1", servers.redis())) as plain, writes.Write(HOUR):
+        context = ssl.create_default_context(cafile=servers.ca)
+        # Reading Redis's TLS 1.3 session tickets would clear the queue.
+        context.maximum_version = ssl.TLSVersion.TLSv1_2
+        openssl.ERR_new()
+        openssl.ERR_set_error(system_library, errno.EPIPE, None)
+        with lookups.connect_in_time("broker.test", lambda: context.wrap_socket(plain, server_hostname="127.0.0.1")) as secure:
+            secure.setblocking(False)
+            with pytest.raises(ssl.SSLWantReadError):
+                secure.recv(1)
 
 
 @only_in_test_all

@@ -34,18 +34,22 @@ class Connection(connection.Connection):
 
     #: The time (time.monotonic) of each node's latest timeout in this process, by host and port.
     silent: ClassVar[dict[tuple[Any, Any], float]] = {}
+    _last_attempt_failed = False
 
     def _establish_connection(self) -> Any:
-        # If all nodes have timed out, a full cycle leaves the choice to kombu.
-        for _ in self.alt:
+        # A retry skips no node, because the others may all refuse connections. If all have timed out, the cycle ends where it began.
+        for _ in () if self._last_attempt_failed else self.alt:
             if time.monotonic() - self.silent.get((self.hostname, self.port), -UNRESPONSIVE_PERIOD) >= UNRESPONSIVE_PERIOD:
                 break
             self.maybe_switch_next()  # type: ignore[no-untyped-call]
+        self._last_attempt_failed = True
         try:
-            return super()._establish_connection()  # type: ignore[no-untyped-call]
+            established = super()._establish_connection()  # type: ignore[no-untyped-call]
         except TimeoutError:
             self.silent[self.hostname, self.port] = time.monotonic()
             raise
+        self._last_attempt_failed = False
+        return established
 
     def ensure_connection(self, *args: Any, **options: Any) -> Any:
         """Connect as kombu does, but retry with RECONNECT_BACKOFF unless the caller passes intervals."""

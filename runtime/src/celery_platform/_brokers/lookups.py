@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import ipaddress
 import math
+import ssl
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future, wait
+from contextlib import suppress
 from importlib import import_module
 from typing import TypeVar
 
@@ -30,6 +32,7 @@ def connect_in_time(host: str, connect: Callable[[], T]) -> T:
         # A green socket belongs to the thread that created it.
         with import_module(green).Timeout(seconds, timeout):
             return connect()
+    _clear_tls_errors()
     outcome: Future[T] = Future()
 
     def run() -> None:
@@ -46,6 +49,16 @@ def connect_in_time(host: str, connect: Callable[[], T]) -> T:
     if not wait([outcome], seconds).done:
         raise timeout
     return outcome.result()
+
+
+def _clear_tls_errors() -> None:
+    """Empty this thread's OpenSSL error queue, as the handshake of `connect` would if it ran in this thread.
+
+    Python 3.13 with OpenSSL 3.5 leaves a broken connection's error in that queue, and raises it for every read from any other TLS socket.
+    Can be removed when CPython clears the queue before it reads (python/cpython#148594).
+    """
+    with suppress(ssl.SSLError):
+        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO(), server_side=True).do_handshake()
 
 
 def _needs_lookup(host: str) -> bool:
