@@ -100,8 +100,7 @@ def test_on_call_command_pipes_nothing_to_sudo_if_pipelining_is_off(host):
 
 @slow
 def test_unreadable_sudo_policy_is_reported(host):
-    sudoers = host.folder / "etc/sudoers"
-    sudoers.write_text(sudoers.read_text().replace("root ALL=(ALL:ALL) ALL", ""))
+    host.append("etc/sudoers", "Defaults !root_sudo")
 
     assert "unknown whether sudo records its input" in host.play(host.write("file", become=True))
 
