@@ -620,6 +620,7 @@ def test_what_an_application_leaves_is_told_and_removed(define: Define, control:
         for name in QUEUES[:2]:
             assert Queue(name)(one).get(no_ack=True)
         control("delete_queue", "--vhost=orders", QUEUES[2])
+        wait_for("the queues to count as empty", lambda: not define(*arguments, "--check")["left"])
         assert sorted(define(*arguments)["changes"]) == [f"remove queue orders/{name}" for name in QUEUES[:2]]
         assert define(*arguments)["changes"] == []
     # Only its connection's end removes an exclusive queue.
