@@ -17,6 +17,11 @@ app = Celery("schedules")
 app.conf.update(timezone=ZONE.key, beat_scheduler="schedules:Own", beat_schedule={"often": {"task": "work", "schedule": 1, "args": [1]}})
 
 
+@app.task(name="work")
+def work(number):
+    """`check` refuses an application that has a schedule but no task."""
+
+
 class Own(Scheduler):
     # RedBeat's receiver of beat_init would take this for its own attribute.
     lock_key, lock_timeout, lock = "own", 5, None
