@@ -20,6 +20,8 @@ PACKAGES = {
     "libjs-chart.js": ("/usr/share/javascript/chart.js/chart.min.js",),
     "libnss3-tools": ("certutil",),
     "logrotate": ("logrotate",),
+    # The image role builds its base image with it if the registry is unreachable.
+    "mmdebstrap": ("mmdebstrap",),
     # If Debian 12's Podman first runs without it, it keeps the CNI backend, on which the lab has no DNS.
     "netavark": ("/usr/lib/podman/netavark",),
     "nginx": ("nginx",),
