@@ -60,6 +60,8 @@ CASES = {
     "065976a-sentinel-rabbitmq": Case("065976a", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
     "a2d9c42-redis": Case("a2d9c42", "celery-orders-worker@batch"),
     "a2d9c42-sentinel-rabbitmq": Case("a2d9c42", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
+    "5d0b758-redis": Case("5d0b758", "celery-orders-worker@batch"),
+    "5d0b758-sentinel-rabbitmq": Case("5d0b758", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
 }
 
 
