@@ -4,6 +4,7 @@ import json
 import re
 import uuid
 from concurrent.futures import ThreadPoolExecutor, wait
+from unittest.mock import ANY
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.health.work import Watch
@@ -28,7 +29,7 @@ def reset_password(secret, seconds=0):
     time.sleep(seconds)
     if FAULT == "dies":
         os._exit(1)
-    if FAULT == "raises":
+    if FAULT in ("raises", "raises alone"):
         raise NameError(secret)
     if FAULT == "blocks":
         threading.Event().wait(600)
@@ -37,7 +38,7 @@ def reset_password(secret, seconds=0):
 
 @app.task(name="invite")
 def invite():
-    assert not FAULT
+    assert FAULT in ("", "raises alone")
 """
 NODE = "celery@one"
 on_redis = pytest.mark.parametrize("shop", ["redis"], indirect=True)
@@ -94,7 +95,7 @@ def test_broken_release_is_recorded_and_reported(shop, start):
 
     error = "NameError at site/shop.py:15"
     broken = [{"task": "reset_password", "release": "new", "errors": 20, "runs": 20, "error": error}]
-    assert json.loads(answer)["celery-platform"] == {"silent": [], "broken": broken}
+    assert json.loads(answer)["celery-platform"] == {"silent": [], "broken": broken, "evidence": ANY}
     assert found == [
         ("CeleryMostTasksFail", "problem", "20 of 20 tasks failed in the last five minutes"),
         ("CeleryTasksFailing", "problem", f"reset_password has failed in 20 of 20 runs since release new, with {error}"),
@@ -149,11 +150,36 @@ def test_second_broken_release_is_reported_after_a_rollback(shop, start):
 
 
 @on_redis
+@pytest.mark.promise("After a migration, the restored release breaks")
+def test_restored_release_that_breaks_another_task_is_reported(shop, start):
+    def invite(count):
+        for result in [shop.producer().send_task("invite") for _ in range(count)]:
+            wait_for("the task", result.ready, why=shop.log)
+
+    with start("old"):
+        run(shop, 30)
+        invite(30)
+    with start("new", "raises alone"):
+        invite(9)
+        run(shop, 5)
+        answer = round_trip(shop, f"--compare={NODE}", "--answer", status=65).stdout.splitlines()[-1]
+    with start("old", "migrated"):
+        run(shop, 1)
+        invite(9)
+        answer = round_trip(shop, f"--restored={json.dumps(json.loads(answer)['celery-platform']['evidence'])}").stdout.splitlines()[-1]
+        failing = json.loads(cli(shop, "queues", "--json", "--without-application").stdout)["health"]["work"]["failing"]
+
+    verdict = json.loads(answer)["celery-platform"]
+    assert (verdict["recovered"], [one["task"] for one in verdict["broken"]]) == (["reset_password"], ["invite"])
+    assert [one["task"] for one in failing] == ["invite"]
+
+
+@on_redis
 @pytest.mark.promise("A release blocks a frequent task")
 def test_release_that_blocks_is_reported(shop, start):
     with start("old"):
         run(shop, 30)
-    with start("new", "blocks", "--pool=threads") as worker:
+    with start("new", "blocks", "--pool=threads", "--concurrency=2") as worker:
         send(shop, 50)
         answer = round_trip(shop, f"--compare={NODE}", "--timeout=4", status=65).stdout.splitlines()[-1]
         (found,) = findings(shop)

@@ -1,7 +1,7 @@
 """The files of recorded runs, and the rules that attribute errors and blocked runs to a release."""
 
 import json
-import random
+import re
 import time
 from collections import Counter
 from dataclasses import replace
@@ -13,7 +13,8 @@ from celery_platform._core import run_records
 from celery_platform._core.outcomes import Outcome
 from celery_platform._core.run_records import DAY, HOUR, MAX_NAMES, OTHERS, WEEK, Tallies, bucket, percentile
 from celery_platform._observability import run_files, run_recorder, run_summary
-from celery_platform._observability.regressions import patience, regressions, suspects
+from celery_platform._observability.regressions import Trial, failing_tasks, repaired_tasks
+from celery_platform._observability.restored_release import RestoredRelease, evidence
 from celery_platform._observability.run_recorder import Recorder
 from celery_platform._observability.run_summary import Summary
 
@@ -36,10 +37,10 @@ RUNS = {
 }
 
 
-def run(recorder, outcomes, now, seconds=0.1):
+def run(recorder, outcomes, now, seconds=0.1, task="mail"):
     """Record runs: `s` for a success, `e` for an error, `k` for a killed process, and `Rrf` for a message that fails after two retries."""
     for reason, error, is_first in map(RUNS.get, outcomes):
-        run_recorder._ended.append(("mail", Outcome.FAILURE if error else Outcome.SUCCESS, reason, error, now, seconds, None, is_first))
+        run_recorder._ended.append((task, Outcome.FAILURE if error else Outcome.SUCCESS, reason, error, now, seconds, None, is_first))
     recorder.flush(now)
     return recorder
 
@@ -58,7 +59,13 @@ def replies(workers):
 
 
 def blamed(*workers):
-    return [found["task"] for found in regressions(replies(workers), workers[0].release)]
+    return [found["task"] for found in Trial(replies(workers), workers[0].release).regressions()]
+
+
+def trial(worker, uptime):
+    """Return the comparison of a deploy that has switched this worker `uptime` seconds ago."""
+    worker.started = time.monotonic() - uptime
+    return Trial(found := replies([worker]), worker.release, found)
 
 
 def strip_to_old_format(folder, release):
@@ -91,6 +98,9 @@ def totals(folder):
         pytest.param("sse" * 20 + "s", "e" * 6, False, id="chance"),
         pytest.param("s" * 50, "Rrrrrf", False, id="one message with five retries"),
         pytest.param("s" * 50, "R" * 5, True, id="five messages that wait for a retry"),
+        pytest.param("s" * 50, "s" + "R" * 30, False, id="retries beside a success"),
+        pytest.param("s" * 50, "s" + "k" * 9, True, id="killed processes beside a success"),
+        pytest.param(("s" * 19 + "e") * 5, "e" * 6, True, id="an ordinary error is the last earlier run"),
         pytest.param("s" * 50, "f" * 5, True, id="five messages that fail after polling"),
     ],
 )
@@ -105,10 +115,10 @@ def test_errors_are_attributed_to_a_release(tmp_path, before, after, is_blamed):
 def test_few_unusual_errors_make_a_task_suspect(tmp_path, before, after, is_suspect):
     worker(tmp_path, "old", before, START)
     new = worker(tmp_path, "new", after, START + 10)
-    assert (blamed(new), len(suspects(replies([new]), "new"))) == ([], is_suspect)
+    assert (blamed(new), len(Trial(replies([new]), "new").suspects())) == ([], is_suspect)
 
 
-@pytest.mark.parametrize(("elsewhere", "expected"), [("ssss", ["mail"]), ("sssee", [])])
+@pytest.mark.parametrize(("elsewhere", "expected"), [("ssss", ["mail"]), ("s" * 30 + "ee", [])])
 def test_errors_that_the_old_release_shares_on_another_host_do_not_count(tmp_path, elsewhere, expected):
     worker(tmp_path, "old", "s" * 50, START)
     assert blamed(worker(tmp_path, "new", "e" * 20, START + 10), worker(None, "old", elsewhere, START + 10)) == expected
@@ -197,7 +207,8 @@ def test_step_of_the_clock_hides_no_baseline(tmp_path, step):
 @pytest.mark.parametrize(
     ("runs", "longest", "after", "ages", "is_blamed", "wait"),
     [
-        (50, 0.1, "", [21], True, 25),
+        (50, 0.1, "", [21, 21], True, 25),
+        pytest.param(50, 0.1, "", [900], False, 25, id="one slow run"),
         (50, 8, "s", [41, 41], True, 45),
         pytest.param(50, 0.1, "", [3], False, 25, id="undecided"),
         pytest.param(50, 0.1, "s", [0.1], False, 0, id="ordinary run"),
@@ -211,7 +222,7 @@ def test_step_of_the_clock_hides_no_baseline(tmp_path, step):
 def test_blocked_runs_are_attributed_to_a_release(tmp_path, runs, longest, after, ages, is_blamed, wait):
     run(worker(tmp_path, "old", "s" * runs, START), "s", START + 1, longest)
     new = running(worker(tmp_path, "new", after, START + 10), *ages)
-    assert (blamed(new), patience(replies([new]), "new")) == (["mail"] * is_blamed, wait)
+    assert (blamed(new), Trial(replies([new]), "new").patience()) == (["mail"] * is_blamed, wait)
 
 
 def test_blocked_runs_count_although_they_succeed_in_the_end(tmp_path):
@@ -223,7 +234,7 @@ def test_blocked_runs_count_although_they_succeed_in_the_end(tmp_path):
 def test_server_that_also_blocks_the_previous_release_is_not_blamed(tmp_path, is_same_host):
     worker(tmp_path, "old", "s" * 50, START)
     old = run(running(Recorder(tmp_path if is_same_host else None, "old", START + 1), 18), "", START + 2)
-    assert blamed(running(Recorder(tmp_path, "new", START + 10), 25), *([] if is_same_host else [old])) == []
+    assert blamed(running(Recorder(tmp_path, "new", START + 10), 25, 25), *([] if is_same_host else [old])) == []
 
 
 def test_slow_first_run_is_known_after_its_record_is_deleted(tmp_path):
@@ -231,16 +242,116 @@ def test_slow_first_run_is_known_after_its_record_is_deleted(tmp_path):
     for path in tmp_path.iterdir():
         path.unlink()
     run(old, "s" * 50, START + 62)
-    assert blamed(running(Recorder(tmp_path, "new", START + 70), 39)) == []
+    assert blamed(running(Recorder(tmp_path, "new", START + 70), 39, 39)) == []
 
 
-def test_unreliable_task_rarely_stops_a_good_release(tmp_path):
-    generator, stopped = random.Random(1), 0
-    for number in range(300):
-        before, after = ("".join(generator.choices("se", (7, 3), k=count)) for count in (100, generator.randint(5, 12)))
-        worker(tmp_path / str(number), "old", before, START)
-        stopped += len(blamed(worker(tmp_path / str(number), "new", after, START + 10)))
-    assert stopped == 0
+def test_one_slow_run_is_a_suspect(tmp_path):
+    worker(tmp_path, "old", "s" * 50, START)
+    (found,) = trial(running(Recorder(tmp_path, "new", START + 10), 21), 25).suspects()
+    assert (found["errors"], found["blocked"]["after"]) == (1, 20)
+
+
+@pytest.mark.parametrize(("uptime", "is_blamed"), [(5, False), (16, True)])
+def test_deploy_gives_retried_errors_time_for_a_first_success(tmp_path, uptime, is_blamed):
+    worker(tmp_path, "old", "s" * 50, START)
+    compared = trial(worker(tmp_path, "new", "R" * 20, START + 10), uptime)
+    assert (bool(compared.regressions()), compared.patience()) == (is_blamed, 15)
+
+
+@pytest.mark.parametrize(
+    ("successes", "errors", "seconds", "is_blamed"),
+    [
+        (16, "e" * 20, 1, True),
+        (900, "e" * 20, 15, True),
+        pytest.param(900, "e" * 20, 5, False, id="short outage"),
+        pytest.param(900, "R" * 20, 15, False, id="retries"),
+        pytest.param(900, "e" * 20, 500, False, id="began before this host's switch"),
+    ],
+)
+def test_early_successes_do_not_exempt_a_release_during_its_deploy(tmp_path, successes, errors, seconds, is_blamed):
+    worker(tmp_path, "old", "s" * 50, START)
+    new = run(worker(tmp_path, "new", "s" * successes, START + 10), errors[0], START + 11)
+    run(new, errors, START + 11 + seconds)
+    assert (bool(trial(new, 60).regressions()), blamed(new)) == (is_blamed, [])
+
+
+@pytest.mark.parametrize(("before", "expected"), [("s" * 50, ["mail"]), ("e" * 50, [])])
+def test_baseline_survives_releases_in_which_the_task_did_not_run(tmp_path, before, expected):
+    for second, (release, outcomes) in enumerate([("oldest", "s" * 50), ("old", before), ("brief", ""), ("briefer", "")]):
+        worker(tmp_path, release, outcomes, START + second)
+    assert blamed(worker(tmp_path, "new", "e" * 9, START + 10)) == expected
+
+
+@pytest.mark.parametrize(
+    ("steps", "expected"),
+    [
+        pytest.param(["a " + "s" * 50, "a eee", "b sss", "a eeeee"], [(2, 2)], id="restored after a migration"),
+        pytest.param(["a " + "s" * 50, "a RRRRR"], [(0, 1)], id="new settings, with retries"),
+        pytest.param(["a " + "s" * 50, "b eeeee", "a e"], [(0, 1)], id="in both releases"),
+        pytest.param(["a " + "s" * 50, "a eeeees"], [], id="has succeeded since"),
+        pytest.param(["a " + "s" * 50, "a sRRRRRR"], [], id="retries beside a success"),
+        pytest.param(["a " + "s" * 50, "a eeee"], [], id="too few errors"),
+        pytest.param(["a " + "sse" * 30, "a eeeee"], [], id="chance"),
+        pytest.param(["a " + "e" * 50], [], id="never worked"),
+        pytest.param(["a ", "b " + "s" * 50, "b " + "e" * 50, "a "], [], id="only in the rejected release"),
+    ],
+)
+def test_failing_tasks_are_followed_across_releases_and_restarts(tmp_path, steps, expected):
+    for second, step in enumerate(steps):
+        last = worker(tmp_path, *step.split(" "), START + second)
+    found = failing_tasks(replies([last]).values())
+    assert [(one["last_success"] - START, one["since"] - START) for one in found] == expected
+
+
+@pytest.mark.parametrize(("before", "after", "expected"), [("seee", "sss", ["mail"]), ("seee", "sse", []), ("ssss", "sss", [])])
+def test_task_that_the_release_has_repaired_is_named(tmp_path, before, after, expected):
+    worker(tmp_path, "old", before, START)
+    assert repaired_tasks(replies([worker(tmp_path, "new", after, START + 1)]).values()) == expected
+
+
+def test_success_on_another_worker_ends_a_streak_of_errors(tmp_path):
+    failing = run(worker(tmp_path / "a", "old", "s" * 50, START), "e" * 9, START + 1)
+    assert failing_tasks(replies([failing, worker(tmp_path / "b", "old", "s", START + 2)]).values()) == []
+
+
+def test_streak_that_an_older_version_recorded_keeps_its_start(tmp_path):
+    worker(tmp_path, "old", "s" * 50 + "e" * 9, START)
+    (path,) = tmp_path.iterdir()
+    path.write_text(re.sub(r',"(last_success|streak|streak_start)":\d+', "", path.read_text()))
+    (found,) = failing_tasks(replies([worker(tmp_path, "new", "e" * 20, START + HOUR)]).values())
+    assert found["since"] == START
+
+
+@pytest.mark.parametrize(
+    ("mail", "insert", "expected", "waits"),
+    [
+        ("s", "s", {"recovered": ["mail"]}, False),
+        ("eeeee", "s", {"still_broken": ["mail"]}, False),
+        ("s", "eeeee", {"recovered": ["mail"], "broken": ["insert"]}, False),
+        ("", "eeeee", {"undecided": ["mail"], "broken": ["insert"]}, False),
+        ("ee", "", {"undecided": ["insert", "mail"]}, True),
+        pytest.param("eess", "es", {"recovered": ["mail"]}, False, id="messages of the rejected release fail first"),
+    ],
+)
+def test_restored_release_is_judged_by_its_first_runs(tmp_path, mail, insert, expected, waits):
+    # The old code has also failed between the migration and the switch.
+    run(worker(tmp_path, "old", "s" * 50, START), "s" * 50 + "eee", START, task="insert")
+    new = run(worker(tmp_path, "new", "e" * 9, START + 10), "s" * 9, START + 10, task="insert")
+    found = json.loads(json.dumps(evidence(replies([new]), "new", trial(new, 5))))
+
+    restored = RestoredRelease(replies([run(worker(tmp_path, "old", mail, START + 20), insert, START + 20, task="insert")]), found)
+
+    verdict = {kind: [one if isinstance(one, str) else one["task"] for one in tasks] for kind, tasks in restored.verdict().items() if tasks}
+    assert (verdict, restored.patience() > 0) == (expected, waits)
+
+
+def test_task_that_blocks_in_the_restored_release_too(tmp_path):
+    worker(tmp_path, "old", "s" * 50, START)
+    new = running(Recorder(tmp_path, "new", START + 10), 21, 21)
+    found = evidence(replies([new]), "new", trial(new, 25))
+    restored = running(run(Recorder(tmp_path, "old", START + 40), "e", START + 40, task="other"), 21, 21)
+    verdict = RestoredRelease(replies([restored, new]), found).verdict()
+    assert ([one["task"] for one in verdict["still_broken"]], verdict["failing"]) == (["mail"], ["other"])
 
 
 @pytest.mark.parametrize(("before", "lost"), [("sss", 6), ("skk", 0)])

@@ -85,6 +85,11 @@ class Tally:
     lead: int = 0
     #: The seconds of the worker's longest run in this release so far, including runs that have not ended.
     longest: float = 0
+    #: The Unix times of the last success and of the first error after it. `streak` counts the errors since then. It omits those that are
+    #: retried, except for a message's first error in a worker process in which the task has never succeeded.
+    last_success: float = 0
+    streak_start: float = 0
+    streak: int = 0
 
     @property
     def runs(self) -> int:
@@ -106,6 +111,10 @@ class Tally:
         earlier, later = sorted((self, other), key=lambda tally: tally.last)
         self.lead = max(earlier.lead, earlier.succeeded - earlier.first_errors + later.lead)
         self.longest = max(self.longest, other.longest)
+        self.last_success = max(self.last_success, other.last_success)
+        streaks = [tally for tally in (self, other) if tally.streak_start and tally.last >= self.last_success]
+        self.streak = sum(tally.streak for tally in streaks)
+        self.streak_start = min((max(tally.streak_start, self.last_success) for tally in streaks), default=0)
         for name in (*_COUNTS, "seconds"):
             setattr(self, name, getattr(self, name) + getattr(other, name))
         self.durations.update(other.durations)
@@ -119,11 +128,15 @@ class Tally:
     @classmethod
     def from_json(cls, given: Any) -> Tally:
         """Validate the result of `to_json`. Raises one of MALFORMED."""
-        values: dict[str, Any] = {name: int(number(given.get(name, 0))) for name in (*_COUNTS, "lead")}
+        values: dict[str, Any] = {name: int(number(given.get(name, 0))) for name in (*_COUNTS, "lead", "streak")}
         values |= {name: number(given.get(name, 0)) for name in ("seconds", "last", "longest")}
+        tail = text(given.get("tail", ""))[-TAIL:]
+        # Up to 0.8.0, only the time of the last run was recorded.
+        values["last_success"] = number(given.get("last_success", values["last"] if values["succeeded"] else 0))
+        values["streak_start"] = number(given.get("streak_start", values["last"] if tail.endswith("e") else 0))
         for name in ("durations", "waits"):
             values[name] = Counter({min(int(number(int(key))), LAST_BUCKET): int(number(n)) for key, n in given.get(name, {}).items()})
-        return cls(**values, tail=text(given.get("tail", ""))[-TAIL:], error=text(given.get("error", "")))
+        return cls(**values, tail=tail, error=text(given.get("error", "")))
 
 
 class Tallies(dict[str, Tally]):

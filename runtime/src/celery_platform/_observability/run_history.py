@@ -13,12 +13,14 @@ from celery_platform._core.run_records import MINUTE, Period, Tallies, Tally, nu
 _PERIOD_DELAY = 5
 #: The successes that show how long a task usually takes.
 MANY_RUNS = 20
+#: A task has begun to fail if its last runs have so many more errors than successes, or fewer that are this improbable.
+ONSET_ERRORS, ONSET_CHANCE = 3, 0.002
 
 
 class Standing(StrEnum):
     """What a task's earlier runs say about it. Only a release that replaces a WORKING task can be blamed for breaking it."""
 
-    #: It did not run in the previous release.
+    #: It has not run in an earlier release.
     UNKNOWN = "unknown"
     #: It was already failing in the previous release.
     FAILING = "failing"
@@ -30,7 +32,7 @@ class Standing(StrEnum):
 
 @dataclass(frozen=True)
 class Baseline:
-    """A task's behaviour in the release that a host has left."""
+    """A task's behaviour in the last release in which it ran before a host's switch."""
 
     standing: Standing = Standing.UNKNOWN
     #: A cautious estimate of the probability that a run ends with an error.
@@ -41,14 +43,34 @@ class Baseline:
     longest: float = 0
 
     @classmethod
+    def of(cls, tally: Tally, total: Tally) -> Baseline:
+        """Return the baseline from a task's runs in one release. `total` also has its runs in earlier releases."""
+        is_failing = tally.errors >= tally.succeeded or has_begun_to_fail(tally)
+        error_rate = (tally.errors + 1) / (tally.errors + tally.succeeded + 2)
+        # The records of 0.7.0 lack `longest`, and may no longer include a slow first run.
+        is_timed = tally.longest and total.succeeded >= MANY_RUNS
+        longest = max(total.longest, percentile(total.durations, 1) or 0) if is_timed else 0
+        return cls(Standing.FAILING if is_failing else Standing.WORKING, error_rate, tally.last, longest)
+
+    def to_json(self) -> dict[str, Any]:
+        """Return JSON data. Serializers other than JSON accept no enumerations."""
+        return vars(self) | {"standing": self.standing.value}
+
+    @classmethod
     def from_json(cls, given: Any) -> Baseline:
         """Validate a reply. Raises one of MALFORMED."""
         return cls(Standing(given["standing"]), *(number(given[name]) for name in ("error_rate", "last", "longest")))
 
 
 def has_begun_to_fail(tally: Tally) -> bool:
-    """Return whether a task's last run, or most of its last runs, ended with an error."""
-    return any(tally.tail[-length:].count("e") > length / 2 for length in range(1, len(tally.tail) + 1))
+    """Return whether most of a task's last runs have failed, and its earlier error rate does not explain that."""
+    for length in range(1, len(tally.tail) + 1):
+        errors = tally.tail[-length:].count("e")
+        excess = errors - (length - errors)
+        rate = (max(tally.errors - errors, 0) + 1) / (max(tally.errors + tally.succeeded - length, 0) + 2)
+        if excess >= ONSET_ERRORS or (excess > 0 and rate**excess < ONSET_CHANCE):
+            return True
+    return False
 
 
 def _with_switch_times(periods: Sequence[Period]) -> Iterator[tuple[float, Period]]:
@@ -88,21 +110,15 @@ class RunHistory:
         #: The periods of `release` itself.
         self.own = switch_to(release)
         del stack[release]
+        own = set(map(id, self.own))
+        #: All other periods, including those of releases that were rolled back.
+        self.others = [period for period in periods if id(period) not in own]
         #: The release that the host has left; empty if it is unknown.
         self.previous = next(reversed(stack), "")
         self._earlier = {name: Tallies.merged(period.tasks for period in found) for name, found in stack.items()}
 
     def baselines(self) -> dict[str, Baseline]:
-        """Return the baseline of each task that ran in the previous release."""
-        found, all_releases = {}, Tallies.merged(self._earlier.values())
-        for name, tally in self._earlier.get(self.previous, Tallies()).items():
-            if not tally.tail:
-                continue
-            is_failing = tally.errors >= tally.succeeded or has_begun_to_fail(tally)
-            error_rate = (tally.errors + 1) / (tally.errors + tally.succeeded + 2)
-            total = all_releases.get(name, tally)
-            # The records of 0.7.0 lack `longest`, and may no longer include a slow first run.
-            is_timed = tally.longest and total.succeeded >= MANY_RUNS
-            longest = max(total.longest, percentile(total.durations, 1) or 0) if is_timed else 0
-            found[name] = Baseline(Standing.FAILING if is_failing else Standing.WORKING, error_rate, tally.last, longest)
-        return found
+        """Return the baseline of each task that has run in an earlier release."""
+        totals = Tallies.merged(self._earlier.values())
+        latest = {name: tally for tasks in self._earlier.values() for name, tally in tasks.items() if tally.tail}
+        return {name: Baseline.of(tally, totals.get(name, tally)) for name, tally in latest.items()}

@@ -83,7 +83,7 @@ def own_release() -> str:
     return os.environ.get(RELEASE, "").rpartition(":")[2] or Path(sys.prefix).parent.resolve().name
 
 
-def _add(tally: Tally, run: _Run) -> None:
+def _add(tally: Tally, run: _Run, has_succeeded: bool) -> None:
     _, outcome, reason, error, end, seconds, wait, is_first_error = run
     tally.longest = max(tally.longest, seconds, 0.001)
     tally.seconds += max(seconds, 0)
@@ -97,7 +97,10 @@ def _add(tally: Tally, run: _Run) -> None:
     if not error:
         tally.succeeded += 1
         tally.lead = max(tally.lead, tally.succeeded - tally.first_errors)
+        tally.last_success, tally.streak_start, tally.streak = end, 0, 0
         return
+    tally.streak_start = tally.streak_start or end
+    tally.streak += reason == outcomes.FAILED or (is_first_error and (bool(reason) or not has_succeeded))
     tally.first_errors += is_first_error
     tally.final_errors += reason == outcomes.FAILED
     tally.failed += bool(reason)
@@ -115,6 +118,8 @@ class Recorder:
         self.periods: deque[Period] = deque(maxlen=run_summary.WINDOW // MINUTE)
         #: The monotonic time at which each unfinished run was first seen, by task name and request.
         self._running: dict[tuple[str, int, float], float] = {}
+        #: The tasks that have succeeded in this process.
+        self._succeeded: set[str] = set()
         self._tidied, self._has_warned = 0.0, False
         # Only the second lock is held while waiting for the disk.
         self._counting, self._writing = (monkey.original("_thread", "allocate_lock")() for _ in range(2))
@@ -131,6 +136,12 @@ class Recorder:
         self._previous, self._switched, self._baselines = history.previous, history.switched, history.baselines()
         #: This worker's runs in this release, before the current minute.
         self._life = Tallies.merged(period.tasks for period in history.own if period.worker == self.worker)
+        #: Its streaks of errors in other releases, which a switch does not end.
+        others = Tallies.merged(period.tasks for period in history.others if period.worker == self.worker)
+        self._streaks = {
+            name: Tally(last=one.last, last_success=one.last_success, streak_start=one.streak_start, streak=one.streak)
+            for name, one in others.items()
+        }
         # The latest minute of this release may belong to a worker that was restarted together with this one.
         settled = Tallies.merged(period.tasks for period in history.own if period.start < now - MINUTE)
         self.failing = {name for name, one in self._baselines.items() if one.standing is Standing.FAILING and name not in settled}
@@ -153,7 +164,9 @@ class Recorder:
             elif reason != outcomes.TIME_LIMIT:
                 self.completed += 1
             if name != PING:
-                _add(tasks.of(name), run)
+                _add(tasks.of(name), run, name in self._succeeded)
+                if run[1] is Outcome.SUCCESS:
+                    self._succeeded.add(name)
         for name, ages in self._ages().items():
             if max(ages) > tasks.of(name).longest:
                 tasks.of(name).longest, self._is_saved = max(ages), False
@@ -209,6 +222,8 @@ class Recorder:
                 for tally in period.tasks.values():
                     latest.add(tally)
             totals, ages = Tallies.merged([self._life, self.periods[-1].tasks]), self._ages()
+        for name in totals.keys() & self._streaks.keys():
+            totals[name].add(self._streaks[name])
         life = {name: TaskLife(tally, ages.get(name, []), self._baselines.get(name, Baseline())) for name, tally in totals.items()}
         now, tasks = time.monotonic(), Tallies({name: tally for name, tally in tasks.items() if tally.runs})
         idle = 0 if is_working else now - self.last_end

@@ -31,10 +31,10 @@ class TaskLife:
 
     def to_json(self) -> dict[str, Any]:
         """Return JSON data."""
-        # Serializers other than JSON accept neither numbers as keys nor enumerations.
+        # Serializers other than JSON accept no numbers as keys.
         durations = {str(index): count for index, count in self.tally.durations.items()}
         tally = self.tally.to_json() | {"durations": durations, "waits": {}}
-        return {"tally": tally, "running": self.running, "baseline": vars(self.baseline) | {"standing": self.baseline.standing.value}}
+        return {"tally": tally, "running": self.running, "baseline": self.baseline.to_json()}
 
     @classmethod
     def from_json(cls, given: Any) -> TaskLife:

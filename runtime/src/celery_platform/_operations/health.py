@@ -16,7 +16,7 @@ from celery_platform._brokers.stats import RedisPoller
 from celery_platform._core.masking import masker
 from celery_platform._core.run_records import Tallies
 from celery_platform._observability import run_summary
-from celery_platform._observability.regressions import regressions
+from celery_platform._observability.regressions import Trial, failing_tasks, repaired_tasks
 from celery_platform.settings import Settings
 
 #: Seconds within which a running beat renews its report.
@@ -63,7 +63,9 @@ def _work(app: Celery, _: Settings) -> dict[str, Any]:
         "tasks": {
             name: {"succeeded": one.succeeded, "failed": one.failed, "error": one.error} for name, one in tasks.items() if one.errors
         },
-        "regressions": [one for release in {summary.release for summary in found} for one in regressions(replies, release)],
+        "regressions": [one for release in {summary.release for summary in found} for one in Trial(replies, release).regressions()],
+        "failing": failing_tasks(found),
+        "repaired": repaired_tasks(found),
         "idle": {queue: min(summary.idle for summary in found if queue in summary.queues) for queue in queues},
     }
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import os
 import time
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 from celery import Celery
@@ -20,6 +21,9 @@ from celery_platform.cli._answers import answer_option, print_answer
 from celery_platform.cli.console import printable, read_settings
 from celery_platform.exceptions import PlatformError
 from celery_platform.settings import Settings
+
+if TYPE_CHECKING:
+    from celery_platform._observability.run_summary import Summary
 
 #: Seconds to wait for the workers' figures. It passes only if a worker is stopped.
 _COMPARE_TIMEOUT = 2
@@ -38,8 +42,11 @@ class Unavailable(click.ClickException, PlatformError):
 @click.option("--worker", "workers", multiple=True, help="Test this worker (name@host) instead of each queue. Can be repeated.")
 @click.option("--compare", "peers", multiple=True, hidden=True)
 @click.option("--watch", type=click.IntRange(min=0), default=0, hidden=True)
+@click.option("--restored", "evidence", default="", hidden=True)
 @answer_option
-def round_trip(timeout: float, workers: tuple[str, ...], peers: tuple[str, ...] = (), watch: int = 0, answer: bool = False) -> None:
+def round_trip(
+    timeout: float, workers: tuple[str, ...], peers: tuple[str, ...] = (), watch: int = 0, answer: bool = False, evidence: str = ""
+) -> None:
     """Send a test task to each queue and print the round-trip time.
 
     Paused queues are skipped. A worker whose queues are all paused passes if it replies to remote control. A busy worker passes if it
@@ -53,12 +60,15 @@ def round_trip(timeout: float, workers: tuple[str, ...], peers: tuple[str, ...] 
 
     targets = list(workers) or [queue.name for queue in settings.queues]
     try:
+        if evidence:
+            print_answer(_watch_restored(app, workers, json.loads(evidence)))
+            return
         pauses = known_pauses(app, settings)
         missing = _ping(app, settings, targets, bool(workers), timeout, pauses)
         # A queue may have been paused in the meantime.
         if missing and (latest := known_pauses(app, settings)).keys() - pauses.keys():
             missing = _ping(app, settings, missing, bool(workers), timeout, latest)
-        found = _watch(app, workers, peers, watch) if peers and not missing else []
+        verdict = _watch(app, workers, peers, watch) if peers and not missing else {}
     except Unavailable:
         raise
     except Exception as error:
@@ -67,40 +77,67 @@ def round_trip(timeout: float, workers: tuple[str, ...], peers: tuple[str, ...] 
             raise Unavailable(f"The broker or the result backend cannot be reached: {cause}") from error
         raise click.ClickException(f"Cannot send the test task or read its result: {type(error).__name__}: {cause}") from error
     if answer:
-        print_answer({"silent": missing, "broken": found})
-    elif found:
-        print_answer(found)
+        print_answer({"silent": missing, "broken": []} | verdict)
+    elif verdict:
+        print_answer(verdict["broken"])
     if missing:
         raise click.ClickException(f"No reply from {', '.join(missing)}")
-    if found:
+    if verdict:
         raise click.exceptions.Exit(os.EX_DATAERR)
 
 
 @no_wait()
-def _watch(app: Celery, workers: tuple[str, ...], peers: tuple[str, ...], seconds: int) -> list[dict[str, Any]]:
-    """For a deploy, return the tasks that the release of `workers` has broken. `peers` are all workers of the application."""
-    from celery_platform._observability import regressions, run_summary
+def _summaries(app: Celery, workers: tuple[str, ...]) -> dict[str, Summary | None]:
+    from celery_platform._observability import run_summary
+
+    try:
+        return run_summary.ask(app, workers, _COMPARE_TIMEOUT)
+    except (Unconfirmed, Blocked):
+        # A full broker must not stop the deploy that cures it.
+        return {}
+
+
+def _watch(app: Celery, workers: tuple[str, ...], peers: tuple[str, ...], seconds: int) -> dict[str, Any]:
+    """For a deploy, return the tasks that the release of `workers` has `broken` and the `evidence` for `--restored`, or {}.
+
+    `peers` are all workers of the application.
+    """
+    from celery_platform._observability import restored_release
+    from celery_platform._observability.regressions import Trial
 
     started = time.monotonic()
     while True:
-        try:
-            summaries = run_summary.ask(app, peers, _COMPARE_TIMEOUT)
-        except (Unconfirmed, Blocked):
-            # A full broker must not stop the deploy that cures it.
-            summaries = {}
-        release = next((summary.release for worker in workers if (summary := summaries.get(worker))), None)
-        if release and regressions.regressions(summaries, release):
+        summaries = _summaries(app, peers)
+        release = next((summary.release for worker in workers if (summary := summaries.get(worker))), "")
+        trial = Trial(summaries, release, workers)
+        if trial.regressions():
             # The first task that proves the release broken ends the comparison, but the others have dead letters to replay too.
-            return regressions.suspects(summaries, release)
-        if time.monotonic() - started >= max(seconds, regressions.patience(summaries, release) if release else 0):
+            return {"broken": trial.suspects(), "evidence": restored_release.evidence(summaries, release, trial)}
+        if time.monotonic() - started >= max(seconds, trial.patience()):
             break
         time.sleep(1)
     if not release:
         click.echo("Warning: The release's tasks were not compared with earlier runs, because no worker reported them.", err=True)
-    for one in regressions.suspects(summaries, release) if release else ():
-        failures = printable(f"{one['task']} worked before, and has failed in {one['errors']} of {one['runs']} runs with {one['error']}")
-        click.echo(f"Warning: {failures}. These runs are too few to reject the release.", err=True)
-    return []
+    for one in trial.suspects():
+        failures = f"has failed in {one['errors']} of {one['runs']} runs with {one['error']}"
+        if blocked := one.get("blocked"):
+            failures = f"{one['errors']} of its {one['runs']} runs took over {blocked['after']} s"
+        click.echo(
+            printable(f"Warning: {one['task']} worked before, and {failures}. These runs are too few to reject the release."), err=True
+        )
+    return {}
+
+
+def _watch_restored(app: Celery, workers: tuple[str, ...], evidence: dict[str, Any]) -> dict[str, Any]:
+    """After an automatic rollback, return how the tasks behave on `workers`. They may have an older runtime package."""
+    from celery_platform._observability.restored_release import RestoredRelease
+
+    started = time.monotonic()
+    while True:
+        restored = RestoredRelease(_summaries(app, workers), evidence)
+        if time.monotonic() - started >= restored.patience():
+            return restored.verdict()
+        time.sleep(1)
 
 
 @no_wait()
