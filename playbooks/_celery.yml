@@ -1,4 +1,5 @@
 ---
+# Without max_fail_percentage, an unreachable host would let the later plays run after a failure, and would decide the exit status.
 - name: Run the deploy commands
   hosts: "{{ groups | celery_platform.stack._hosts('celery_worker:celery_beat') }}"
   vars_files: "{{ lookup('celery_platform') }}"
@@ -6,6 +7,7 @@
   become: true
   gather_facts: false
   any_errors_fatal: true
+  max_fail_percentage: 0
   tasks:
     - name: Stop if no host is new and no command is due
       ansible.builtin.meta: end_play
@@ -51,20 +53,15 @@
       tags: [celery_beat, celery_beat_start]
 
 - name: Start the new revision, host by host
-  hosts: "{{ groups | celery_platform.stack._hosts('celery_worker:celery_beat') }}"
+  hosts: "{{ groups | celery_platform.stack._switch_order(hostvars | default(none)) }}"
   vars_files: "{{ lookup('celery_platform') }}"
   strategy: linear
   become: true
   gather_facts: false
   serial: "{{ hostvars[groups['celery_platform'] | first].celery_app_deploy_serial | default(1) if 'celery_platform' in groups else 1 }}"
   any_errors_fatal: true
+  max_fail_percentage: 0
   tasks:
-    - name: Check that no earlier host became unreachable
-      ansible.builtin.import_role:
-        name: celery_platform.stack.common
-        tasks_from: turn.yml
-      tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]
-
     - name: Start the new revision
       ansible.builtin.import_role:
         name: celery_platform.stack.celery_app
@@ -81,6 +78,7 @@
   become: true
   gather_facts: false
   any_errors_fatal: true
+  max_fail_percentage: 0
   tasks:
     - name: Stop if no worker is finishing tasks
       ansible.builtin.meta: end_play

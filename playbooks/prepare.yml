@@ -8,6 +8,7 @@
   gather_facts: false
   # Where one host cannot run it, none changes what it runs.
   any_errors_fatal: true
+  max_fail_percentage: 0
   tasks:
     # Workers and beat need what it works out: the release, and what they are restarted for.
     - name: Install the application

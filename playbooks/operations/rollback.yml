@@ -98,19 +98,15 @@
         - inventory_hostname == __rollback_plan.command_host
 
 - name: Start the release, host by host
-  hosts: "{{ groups | celery_platform.stack._hosts('celery_worker:celery_beat') }}"
+  hosts: "{{ groups | celery_platform.stack._switch_order(hostvars | default(none)) }}"
   vars_files: "{{ lookup('celery_platform') }}"
   strategy: linear
   become: true
   gather_facts: false
   serial: "{{ hostvars[groups['celery_platform'] | first].celery_app_deploy_serial | default(1) if 'celery_platform' in groups else 1 }}"
   any_errors_fatal: true
+  max_fail_percentage: 0
   tasks:
-    - name: Check that no earlier host became unreachable
-      ansible.builtin.import_role:
-        name: celery_platform.stack.common
-        tasks_from: turn.yml
-
     - name: Start the release
       ansible.builtin.import_role:
         name: celery_platform.stack.celery_app

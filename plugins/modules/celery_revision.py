@@ -86,9 +86,16 @@ options:
     description: For C(reverted), the result C(rejected) of another host.
     type: str
   previous:
-    description: For C(reverted), the digest of the revision to return to.
+    description: For C(reverted), the digest of the revision to return to. Without it, the host removes the services of its first deploy.
     type: str
     default: ""
+  blamed:
+    description: For C(reverted), whether the history records a failure against the release.
+    type: bool
+    default: true
+  unjudged:
+    description: For C(reverted), the result C(unjudged) of another host. This host then judges the restored release, and fails.
+    type: dict
   program:
     description: The command line of C(celery-stack) for this inventory, for the commands in messages.
     type: str
@@ -194,12 +201,32 @@ pending:
   type: str
 revert:
   description: The options with which C(reverted) undoes this activation.
-  returned: when state is active and the release has changed, except in check mode
+  returned: when state is active and the release has changed, also after a failure, except in check mode
   type: dict
-rejected:
-  description: The name of the release because of which the host has rolled back.
-  returned: when a deploy fails because of its release
+current:
+  description: The name of the release that the host has now; empty if it has none.
+  returned: unless state is absent, also after a failure
   type: str
+runs_workers:
+  description: Whether the current revision has workers, and the host is not drained.
+  returned: when state is checked
+  type: bool
+rejected:
+  description: The name of the release that the run's hosts should leave.
+  returned: when a deploy has rolled back because of its release, or would have if the host were not new
+  type: str
+blamed:
+  description: Whether the cause is the release, and not outside it.
+  returned: with C(rejected)
+  type: bool
+unjudged:
+  description: The comparison of a new host, which has no previous release to judge. Otherwise null.
+  returned: with C(rejected)
+  type: dict
+kept:
+  description: True if the host has undone its automatic rollback, because the previous release is worse.
+  returned: in that case
+  type: bool
 problem:
   description: For a rollback that does not I(wait), a fault that both releases have. Other runs fail with this message.
   returned: when state is active, except in check mode
@@ -209,6 +236,7 @@ problem:
 # The unused imports are names that were released in this file.
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
@@ -229,12 +257,12 @@ from ..module_utils.releases.revision_check import (  # noqa: F401
     other_python,
 )
 from ..module_utils.releases.revision_copies import closed_to_others, copy, copy_owner  # noqa: F401
-from ..module_utils.releases.revisions import locked
+from ..module_utils.releases.revisions import RELEASE, locked
 from ..module_utils.releases.round_trip import RETRY_DELAYS, TIMED_OUT  # noqa: F401
-from ..module_utils.releases.service_errors import ReleaseRejected
+from ..module_utils.releases.service_errors import ReleaseKept, ReleaseRejected
 
 #: The options that `reverted` takes from an activation.
-_REVERT_OPTIONS = ("application", "path", "releases", "links", "overlap")
+_REVERT_OPTIONS = ("application", "path", "releases", "links", "overlap", "keep_releases", "try_command", "program")
 
 
 class Site(RevisionCheck, Activation):
@@ -258,7 +286,7 @@ def work(module: AnsibleModule, systemd: Systemd) -> dict[str, Any]:
         return {"changed": bool(gone), "removed": gone}
     site, legacy = Site(module, systemd), LegacyLayout(module.params["path"])
     if state == "reverted":
-        return {"changed": site.revert(module.params["rejected"], module.params["previous"])}
+        return {"changed": site.revert(*(module.params[name] for name in ("rejected", "previous", "blamed", "unjudged")))}
     result = {"revision": site.wanted, "new_release": site.new_release(), "new_revision": site.wanted != site.running()}
     result["release"] = site.release()
     if state == "checked":
@@ -271,7 +299,7 @@ def work(module: AnsibleModule, systemd: Systemd) -> dict[str, Any]:
                 site.check()
             else:
                 site.check_and_record()
-        result["revisions"] = site.revisions
+        result |= {"revisions": site.revisions, "runs_workers": site.runs_workers()}
         return {"changed": bool(site.stale or systemd.removed), "removed": site.stale, "commands_due": site.commands_due(), **result}
     earlier = legacy.is_here()
     if module.check_mode:
@@ -284,12 +312,9 @@ def work(module: AnsibleModule, systemd: Systemd) -> dict[str, Any]:
                 f"{legacy.user()}, set celery_app_user: {legacy.user()} and deploy again."
             )
         legacy.migrate(systemd, *(module.params[name] for name in ("application", "user", "releases", "writable_paths")))
-    previous = site.running()
-    changed = earlier or site.wanted != previous
+    changed = earlier or site.wanted != site.running()
     with failure_note(module):
         done = site.activate()
-    if result["new_release"]:
-        result["revert"] = {name: module.params[name] for name in _REVERT_OPTIONS} | {"previous": previous}
     return {"changed": changed or bool(done or systemd.removed), "done": done, **result, **site.outlook()}
 
 
@@ -322,13 +347,26 @@ def work_and_wait(module: AnsibleModule, systemd: Systemd) -> dict[str, Any]:
     return result | {"changed": result["changed"] or bool(systemd.removed), "pending": ""}
 
 
-def _work_or_reject(module: AnsibleModule, systemd: Systemd) -> dict[str, Any]:
-    try:
+def _work_and_report(module: AnsibleModule, systemd: Systemd) -> dict[str, Any]:
+    """Do the work. Also after a failure, return the results from which plugin_utils/operations/rollout.py decides for all hosts."""
+    params = module.params
+    if params["state"] == "absent":
         return work_and_wait(module, systemd)
-    except ReleaseRejected as error:
-        if module.params["rollback"] or module.params["broken_tasks"] != "rollback":
-            raise
-        return {"failed": True, "msg": str(error), "rejected": error.release}
+    current = Path(params["path"], params["application"], "current")
+    # The services of version 0.1.0 are no revision to return to, but their host is not new either.
+    previous = current.resolve().name if current.is_symlink() else "0.1.0" if LegacyLayout(params["path"]).is_here() else ""
+    release = (current / RELEASE).resolve()
+    try:
+        result = work_and_wait(module, systemd)
+    except (UnitError, OSError) as error:
+        result = {"failed": True, "msg": str(error)}
+        if isinstance(error, ReleaseKept):
+            result["kept"] = True
+        elif isinstance(error, ReleaseRejected) and not params["rollback"] and params["broken_tasks"] == "rollback":
+            result |= {"rejected": error.release, "blamed": error.blamed, "unjudged": error.unjudged}
+    if params["state"] == "active" and (current / RELEASE).resolve() != release:
+        result["revert"] = {name: params[name] for name in _REVERT_OPTIONS} | {"previous": previous}
+    return result | {"current": (current / RELEASE).resolve().name if (current / RELEASE).exists() else ""}
 
 
 def main() -> None:
@@ -349,6 +387,8 @@ def main() -> None:
             "broken_tasks": {"type": "str", "choices": ["rollback", "fail"], "default": "rollback"},
             "rejected": {"type": "str"},
             "previous": {"type": "str", "default": ""},
+            "blamed": {"type": "bool", "default": True},
+            "unjudged": {"type": "dict"},
             "program": {"type": "str", "default": "celery-stack"},
             "releases": {"type": "path"},
             "keep_releases": {"type": "int", "default": 3},
@@ -376,7 +416,7 @@ def main() -> None:
         supports_check_mode=True,
     )
     systemd = Systemd(module)
-    result_of(module, lambda: _work_or_reject(module, systemd), systemd.removed)
+    result_of(module, lambda: _work_and_report(module, systemd), systemd.removed)
 
 
 if __name__ == "__main__":

@@ -111,7 +111,7 @@ def test_no_host_is_changed_after_one_was_lost_in_its_turn(tmp_path: Path) -> No
     plays = [play for path in PLAYBOOKS for play in yaml.safe_load(path.read_text()) if "serial" in play and path != MAINTAIN]
     turn = {"name": "celery_platform.stack.common", "tasks_from": "turn.yml"}
     assert len(plays) >= 4
-    assert [play["tasks"][0]["ansible.builtin.import_role"] for play in plays] == [turn] * len(plays)
+    assert all(play.get("max_fail_percentage") == 0 or play["tasks"][0]["ansible.builtin.import_role"] == turn for play in plays)
 
     (tmp_path / "play.yml").write_text(IN_TURNS)
     done = run([ANSIBLE_PLAYBOOK, "-i", "one,two,", "play.yml"], tmp_path, ANSIBLE_CONFIG=str(REPOSITORY / "ansible.cfg"))

@@ -20,11 +20,13 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.releases imp
     application_removal,
     failed_builds,
     release_history,
+    revision_check,
+    revision_switch,
     revisions,
     round_trip,
     service_switch,
 )
-from ansible_collections.celery_platform.stack.plugins.module_utils.releases.service_errors import ReleaseRejected
+from ansible_collections.celery_platform.stack.plugins.module_utils.releases.service_errors import ReleaseKept, ReleaseRejected
 from ansible_collections.celery_platform.stack.plugins.modules import celery_drain, celery_releases, celery_revision
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.released.releases import release_table, rollback_plan
 
@@ -55,6 +57,8 @@ class Host:
         self.task_errors = {}
         #: Whether the releases' runtime is newer than 0.7.0.
         self.has_answers = True
+        #: The verdict on a restored release, or None if the comparison fails. `evidence` is its last input.
+        self.restored, self.evidence = {}, None
         self.tests_run, self.failed = 0, False
         (folder / "run").mkdir(parents=True)
         (self.top / "next/units").mkdir(parents=True)
@@ -62,11 +66,16 @@ class Host:
     def letter(self, revision="current"):
         return (self.top / revision / "release").resolve().name[0]
 
-    def run_command(self, command, **_):
+    def run_command(self, command, **options):
         if command[0] == "cp":
             subprocess.run(command, check=True)
         elif command[-1] == "check":
             return int(self.faults.get(self.letter("next")) == "check"), "", "ImportError"
+        elif command[-1].startswith("--restored="):
+            assert options["environ_update"] == {"CELERY_REVISION": "next"}
+            self.evidence = json.loads(command[-1].partition("=")[2])
+            verdict = {kind: [] for kind in ("recovered", "still_broken", "broken", "undecided", "failing")} | (self.restored or {})
+            return (69, "", "") if self.restored is None else (0, json.dumps({"celery-platform": verdict}), "")
         elif "--answer" in command and not self.has_answers:
             return 2, "", "Error: No such option '--answer'."
         elif "--answer" in command and self.faults.get(self.letter()) == 1:
@@ -74,7 +83,8 @@ class Host:
         elif "--compare=celery@default" in command:
             if error := self.task_errors.get(self.letter()):
                 broken = [{"task": "shop.mail", "errors": 9, "runs": 9, "error": error}]
-                return 65, json.dumps({"celery-platform": {"silent": [], "broken": broken} if self.has_answers else broken}), ""
+                answer = {"silent": [], "broken": broken, "evidence": {"broken": {"shop.mail": {}}, "worked": {"shop.insert": {}}}}
+                return 65, json.dumps({"celery-platform": answer if self.has_answers else broken}), ""
             return 0, "", "Warning: celery@default is untested"
         elif command[-1] == "round-trip":
             self.tests_run += 1
@@ -103,11 +113,12 @@ class Host:
         return self.active
 
     def module(self, **params):
-        for module in (activation, revisions):
+        for module in (revision_switch, revisions):
             self.monkeypatch.setattr(module, "UNITS", f"{self.folder}/units")
         for module in (ownership, revisions):
             self.monkeypatch.setattr(module, "CONTAINERS", f"{self.folder}/containers")
-        self.monkeypatch.setattr(activation, "DRAINED", f"{self.folder}/drained")
+        for module in (activation, revision_check, revision_switch):
+            self.monkeypatch.setattr(module, "DRAINED", f"{self.folder}/drained")
         self.monkeypatch.setattr(celery_releases, "Systemd", self.systemd)
         params = {"application": "shop", "path": f"{self.folder}/etc", "releases": str(self.releases), **params}
         return SimpleNamespace(params=params, check_mode=False, run_command=self.run_command, warn=self.warnings.append)
@@ -115,11 +126,13 @@ class Host:
     def systemd(self, module):
         return Systemd(module, f"{self.folder}/units", f"{self.folder}/run")
 
-    def revision(self, state, **params):
+    def revision(self, state, reports=False, **params):
+        """Run the module. With `reports`, return a failure as the playbook receives it, instead of raising it."""
         defaults = {"contents": ["*"], "check_command": ["check"], "try_command": ["round-trip"], "links": [], "commit": ""}
         defaults |= {"overlap": True, "wait": False, "program": "celery-stack -e production"}
+        defaults |= {"broken_tasks": "rollback", "blamed": True, "unjudged": None}
         module = self.module(**defaults | {"state": state, "keep_releases": self.keep, "rollback": None, "failure_note": ""} | params)
-        return celery_revision.work(module, self.systemd(module))
+        return (celery_revision._work_and_report if reports else celery_revision.work)(module, self.systemd(module))
 
     def listing(self, choose=None, finish=False):
         return celery_releases.work(self.module(choose=choose, finish=finish))
@@ -171,13 +184,13 @@ class BusyHost(Host):
         #: The state, the release and the invocation ID of each unit that has a process.
         self.processes = {}
 
-    def run_command(self, command, **_):
+    def run_command(self, command, **options):
         units = [word for word in command if word.endswith(".service")]
         if "workers" in command:
             facts = {"concurrency": self.concurrency, "broker_error": "", "tasks": {"celery@default": ["shop.report[1]"]}}
             return 0, json.dumps({"celery-platform": facts}), ""
         if command[0] != "systemctl":
-            return super().run_command(command)
+            return super().run_command(command, **options)
         if command[1] == "list-jobs":
             return 0, f"1 {UNIT} restart running" * self.is_restarting(UNIT), ""
         for unit in units if command[1] in ("start", "restart", "stop") else ():
@@ -235,9 +248,9 @@ class CompanionHost(Host):
         self.monkeypatch.setattr(revisions, "LOCK", f"{self.folder}/lock")
         return super().module(**params)
 
-    def run_command(self, command, **_):
+    def run_command(self, command, **options):
         if command[0] != "systemctl":
-            return super().run_command(command)
+            return super().run_command(command, **options)
         units = [word for word in command if word.endswith((".service", ".timer"))]
         for unit in units if command[1] in ("start", "restart", "stop", "disable") else ():
             self.running.pop(unit, None)
@@ -267,6 +280,7 @@ def hosts(tmp_path, monkeypatch):
     clock = itertools.count(1_700_000_000, 10)
     monkeypatch.setattr(release_history, "now", lambda: release_history.utc(next(clock)))
     monkeypatch.setattr(round_trip, "RETRY_DELAYS", (0, 0))
+    monkeypatch.setattr(revisions, "LOCK", f"{tmp_path}/lock")
     monkeypatch.setattr(os, "sync", lambda: None)
     monkeypatch.setattr(os, "fsync", lambda descriptor: None)
     return [Host(tmp_path / name, monkeypatch, clock) for name in ("one", "two")]
@@ -896,7 +910,7 @@ def test_worker_that_starts_after_its_task_is_compared_then(busy):
 def test_host_reverts_only_the_release_that_another_host_has_rejected(host, keep):
     host.keep = keep
     deploy("ca", host)
-    options = host.deploy("b")["revert"]
+    options = host.deploy("b", reports=True)["revert"]
     assert not host.revision("reverted", **options, rejected=name_of("d"))["changed"]
     for changed in (True, False):
         assert host.revision("reverted", **options, rejected=name_of("b").replace("3.13", "3.11"))["changed"] == changed
@@ -904,7 +918,99 @@ def test_host_reverts_only_the_release_that_another_host_has_rejected(host, keep
     assert roll_back(host) == ("c!" if keep else "refused")
 
 
-def test_new_host_cannot_revert(host):
-    options = host.deploy("a")["revert"]
+def test_host_without_its_previous_revision_keeps_running(host):
+    host.deploy("a")
+    options = host.deploy("b", reports=True)["revert"]
+    shutil.rmtree(host.top / "revisions" / options["previous"])
     with pytest.raises(UnitError, match="no previous release"):
-        host.revision("reverted", **options, rejected=name_of("a"))
+        host.revision("reverted", **options, rejected=name_of("b"))
+    assert (host.letter(), host.active) == ("b", True)
+
+
+def test_host_keeps_a_broken_release_if_its_previous_revision_is_gone(host):
+    host.deploy("a")
+    shutil.rmtree((host.top / "current").resolve())
+    host.task_errors["b"] = "NameError"
+    assert "This host keeps the new release." in host.fail_to_deploy("b", None, try_command=COMPARE)
+    assert host.letter() == "b"
+
+
+def test_reverting_host_requeues_held_tasks_with_the_previous_release(host):
+    host.deploy("a", settings := "CELERY_PLATFORM_BROKER_URL=amqp://broker")
+    host.revision("reverted", **host.deploy("b", settings, reports=True)["revert"], rejected=name_of("b"))
+    assert host.warnings[-1].endswith("could not be requeued: refused in a")
+
+
+def test_new_host_removes_its_services_and_can_join_later(host, tmp_path, monkeypatch):
+    new = CompanionHost(tmp_path / "new", monkeypatch, host.clock)
+    links = [{"path": f"{tmp_path}/new/current", "to": "release"}]
+    options = new.deploy("b", reports=True, links=links)["revert"]
+    result = new.revision("reverted", reports=True, **options, rejected=name_of("b"))
+    assert (result["current"], new.running, new.installed(), os.path.lexists(links[0]["path"])) == ("", {}, set(), False)
+    new.deploy("a")
+    assert (new.running[UNIT], roll_back(new)) == ("a", "refused")
+
+
+# --- The restored release is judged too ---
+
+MAIL, INSERT = ({"task": f"shop.{name}", "errors": 7, "runs": 7, "error": "OSError"} for name in ("mail", "insert"))
+
+
+def break_task(host, restored, commands=("migrate",)):
+    host.deploy("a")
+    host.task_errors["b"], host.restored = "NameError", restored
+    return host.deploy("b", reports=True, try_command=COMPARE, deploy_commands=list(commands), keep_release=False)
+
+
+@pytest.mark.parametrize(
+    ("restored", "is_blamed", "text"),
+    [
+        ({"recovered": ["shop.mail"]}, True, "These tasks work again: shop.mail."),
+        ({"still_broken": [MAIL]}, False, "The cause is therefore outside the release"),
+        ({"still_broken": [INSERT], "recovered": ["shop.mail"]}, True, "fail there too:\n  shop.insert failed in 7 of 7 runs"),
+        ({"undecided": ["shop.mail"]}, True, "too few runs there to be judged: shop.mail."),
+        ({"recovered": ["shop.mail"], "failing": ["shop.rare"]}, True, "replay --all --task shop.rare"),
+        (None, True, "Its tasks could not be judged."),
+    ],
+)
+def test_verdict_on_the_restored_release_decides_the_blame(host, restored, is_blamed, text):
+    result = break_task(host, restored)
+    assert (host.letter(), result["rejected"], result["blamed"], "broke tasks" in host.row("b")) == ("a", name_of("b"), *[is_blamed] * 2)
+    assert text in result["msg"]
+
+
+@pytest.mark.parametrize(("commands", "worked"), [(["migrate"], ["shop.insert"]), ([], [])])
+def test_other_tasks_are_compared_only_after_deploy_commands(host, commands, worked):
+    break_task(host, {}, commands)
+    assert list(host.evidence["worked"]) == worked
+
+
+@pytest.mark.parametrize("restored", [{"broken": [INSERT]}, {"broken": [INSERT], "still_broken": [MAIL]}])
+def test_host_returns_to_the_release_that_fits_the_database(host, restored):
+    result = break_task(host, restored)
+    assert (host.letter(), host.active, result["kept"], "rejected" in result, "broke" in host.row("b")) == ("b", True, True, False, False)
+    assert all(f"--task shop.{name} " in result["msg"] for name in ("mail", "insert"))
+
+    assert "This host keeps the new release." in host.fail_to_deploy("b", None, try_command=COMPARE)
+    assert (host.letter(), roll_back(host)) == ("b", "a!")
+
+
+def test_host_returns_to_the_new_release_if_the_previous_one_no_longer_starts(host):
+    host.deploy("a")
+    host.task_errors["b"], host.faults["a"] = "NameError", "start"
+    with pytest.raises(ReleaseKept, match=r"With the previous revision: \S+ failed to start"):
+        host.deploy("b", try_command=COMPARE)
+    assert (host.letter(), host.active) == ("b", True)
+
+
+@pytest.mark.parametrize(("restored", "letter"), [({"recovered": ["shop.mail"]}, "a"), ({"broken": [INSERT]}, "b")])
+def test_another_host_judges_the_restored_release_for_a_new_host(hosts, restored, letter):
+    old, new = hosts
+    old.deploy("a")
+    options = old.deploy("b", reports=True, try_command=COMPARE, deploy_commands=["migrate"], keep_release=False)["revert"]
+    new.task_errors["b"], old.restored = "NameError", restored
+    rejection = new.deploy("b", reports=True, try_command=COMPARE)
+
+    result = old.revision("reverted", reports=True, **options, rejected=rejection["rejected"], unjudged=rejection["unjudged"])
+
+    assert (old.letter(), "kept" in result, "shop.mail failed in 9 of 9 runs" in result["msg"]) == (letter, letter == "b", True)

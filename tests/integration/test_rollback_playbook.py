@@ -1,4 +1,4 @@
-"""rollback.yml, releases.yml and the deploy's last steps, on two hosts that are directories. Their revisions have no units."""
+"""rollback.yml, releases.yml and the deploy's last steps, on hosts that are directories. Their revisions have no units."""
 
 from __future__ import annotations
 
@@ -18,22 +18,36 @@ from support import REPOSITORY
 pytestmark = pytest.mark.needs("root")
 
 #: Logs the application's commands. The command `fail` fails, and so does the test task on a host that has the file `broken`.
-#: The comparison prints the file `verdict`, if the host has it.
+#: The comparison prints the file `verdict`, if the host has it, and that of a restored release the file `restored`.
+#: With the file `untestable`, the test task cannot be run. The file `tested` lists the hosts in the order of their tests.
 CELERY_EXEC = """#!/bin/sh
 shift 2
 case $1 in
     celery-platform)
-        case "$*" in *--compare=*) cat "$HOST_DIRECTORY/verdict" 2> /dev/null && exit 65 ;; esac
+        case "$*" in
+            *--restored=*) exec cat "$HOST_DIRECTORY/restored" ;;
+            *--compare=*)
+                basename "$HOST_DIRECTORY" >> "$HOST_DIRECTORY/../tested"
+                [ ! -e "$HOST_DIRECTORY/untestable" ] || exit 70
+                cat "$HOST_DIRECTORY/verdict" 2> /dev/null && exit 65 ;;
+        esac
         [ "$2" != round-trip ] || [ ! -e "$HOST_DIRECTORY/broken" ] ;;
     fail) echo "no such table" >&2; exit 3 ;;
     *) echo "$CELERY_REVISION $*" >> "$HOST_DIRECTORY/../log" ;;
 esac
 """
-STEPS = [{"import_role": {"name": "celery_app", "tasks_from": name}} for name in ("check.yml", "migrate.yml", "activate.yml")]
+STEPS = [{"import_role": {"name": "celery_app", "tasks_from": name}} for name in ("check.yml", "migrate.yml")]
+PLAYS = yaml.safe_load((REPOSITORY / "playbooks/_celery.yml").read_text())
+#: The preflight's first contact, the check and the deploy commands, and then the deploy's own plays for the switch.
 DEPLOY = [
-    {"hosts": "all", "gather_facts": False, "any_errors_fatal": True, "tasks": STEPS[:2]},
-    {"hosts": "all", "gather_facts": False, "any_errors_fatal": True, "tasks": STEPS[2:]},
+    {"hosts": "all", "gather_facts": False, "tasks": [{"raw": "true", "register": "__site_facts"}]},
+    {"hosts": "all", "gather_facts": False, "any_errors_fatal": True, "tasks": STEPS},
+    *(play for play in PLAYS if play["name"] in ("Start the new revision, host by host", "Wait for busy workers")),
+    {"hosts": "all", "gather_facts": False, "tasks": [{"debug": {"msg": "A later play has run."}}]},
 ]
+MAIL, INSERT = ({"task": f"shop.{name}", "errors": 9, "runs": 9, "error": "NameError"} for name in ("mail", "insert"))
+#: Nothing listens on this port.
+UNREACHABLE = {"ansible_connection": "ssh", "ansible_host": "127.0.0.1", "ansible_port": 1}
 
 
 class Site:
@@ -86,24 +100,35 @@ class Site:
     def operate(self, name, *arguments):
         return self.run(yaml.safe_load((REPOSITORY / f"playbooks/operations/{name}.yml").read_text()), *arguments)
 
-    def deploy(self, name, serial=1):
+    def deploy(self, name, serial=1, *arguments):
         for host in self.hosts:
             (self.folder / host / "opt/releases" / name).mkdir(parents=True, exist_ok=True)
             (self.folder / host / "opt/releases" / name / ".complete").write_text("examples/shop\n")
             replace_link(f"{self.folder}/{host}/etc/shop/next/release", f"{self.folder}/{host}/opt/releases/{name}")
-        return self.run([DEPLOY[0], DEPLOY[1] | {"serial": serial}])
+        self.variables["celery_app_deploy_serial"] = serial
+        (self.folder / "tested").write_text("")
+        return self.run(DEPLOY, *arguments)
+
+    def break_task(self, host, **restored):
+        """Make the comparison on a host find that the new release breaks shop.mail, and give the verdict on the restored release."""
+        verdict = {"silent": [], "broken": [MAIL], "evidence": {"broken": {}, "worked": {}}}
+        restored = {kind: [] for kind in ("recovered", "still_broken", "broken", "undecided", "failing")} | restored
+        (self.folder / host).mkdir(exist_ok=True)
+        for name, answer in (("verdict", verdict), ("restored", restored)):
+            (self.folder / host / name).write_text(json.dumps({"celery-platform": answer}))
 
     def state(self):
         """Return the running releases, and the commands that ran since the last call."""
         commands = (self.folder / "log").read_text().splitlines()
         (self.folder / "log").write_text("")
-        return "".join((self.folder / host / "etc/shop/current/release").resolve().name for host in self.hosts), commands
+        links = (self.folder / host / "etc/shop/current/release" for host in self.hosts)
+        return "".join(link.resolve().name if link.exists() else "-" for link in links), commands
 
 
 @pytest.mark.parametrize(
     ("variables", "serial", "releases"),
     [
-        ({}, 1, "aaa"),
+        pytest.param({}, 1, "aaa", marks=pytest.mark.slow),
         pytest.param({}, 3, "aaa", marks=pytest.mark.slow),
         pytest.param({"celery_app_deploy_broken_tasks": "fail"}, 1, "bba", marks=pytest.mark.slow),
         pytest.param({"host_checks_ignored": ["CeleryTasksFailing"]}, 1, "bbb", marks=pytest.mark.slow),
@@ -117,14 +142,64 @@ def test_release_that_breaks_a_task_on_the_second_host(tmp_path, variables, seri
     site.hosts["zero"] = {}
     site.variables |= variables | {"celery_app_deploy_commands": []}
     site.deploy("a", serial=3)
-    broken = [{"task": "shop.mail", "errors": 9, "runs": 9, "error": "NameError"}]
-    (tmp_path / "two/verdict").write_text(json.dumps({"celery-platform": {"silent": [], "broken": broken}}))
+    site.break_task("two")
 
     code, shown = site.deploy("b", serial)
 
     assert (site.state()[0], code != 0) == (releases, releases != "bbb"), shown
     assert ("replay --all --task shop.mail" in shown) == (code != 0)
     assert ("Also rolled back, because this run had switched them: one" in shown) == (releases == "aaa")
+
+
+def test_rejection_is_neither_hidden_nor_cancelled_by_other_hosts(tmp_path):
+    site = Site(tmp_path)
+    site.hosts = {name: {} for name in ("down", "one", "two", "untestable", "excluded")}
+    site.deploy("a", serial=5)
+    site.hosts |= {"down": UNREACHABLE, "new": {}}
+    site.break_task("two", recovered=["shop.mail"])
+    (tmp_path / "untestable/untestable").touch()
+
+    code, shown = site.deploy("b", [1, "100%"], "--limit=!excluded")
+
+    assert (code, site.state()[0], "A later play" in shown) == (2, "aaaaa-", False), shown
+    assert (tmp_path / "tested").read_text().split()[0] == "one"
+    for text in (
+        "two: These tasks worked before this release",
+        "replay --all --task shop.mail",
+        "untestable: The services started, but the test task could not be run.",
+        "Also rolled back, because this run had switched them: one, untestable.",
+        "The services of these new hosts were removed again: new.",
+        "unreachable, and were neither changed nor checked: down.",
+        "outside this run, and were neither changed nor checked: excluded.",
+    ):
+        assert shown.count(text) == 1, shown
+
+
+@pytest.mark.parametrize(
+    ("restored", "releases", "text"),
+    [
+        ({"broken": [INSERT]}, "bba", "The hosts of shop now have these releases: a on zero; b on one, two."),
+        pytest.param({"still_broken": [MAIL]}, "aaa", "The cause is therefore outside the release", marks=pytest.mark.slow),
+    ],
+)
+def test_restored_release_decides_for_the_other_hosts(tmp_path, restored, releases, text):
+    site = Site(tmp_path)
+    site.hosts["zero"] = {}
+    site.deploy("a", serial=3)
+    site.break_task("two", **restored)
+
+    code, shown = site.deploy("b")
+
+    assert (code, site.state()[0], text in shown) == (2, releases, True), shown
+    assert "failed" not in "".join(path.read_text() for path in tmp_path.glob("*/opt/releases/.history.json"))
+
+
+@pytest.mark.slow
+def test_good_deploy_with_an_unreachable_host_exits_with_four(tmp_path):
+    site = Site(tmp_path)
+    site.hosts["one"] = UNREACHABLE
+    code, shown = site.deploy("a")
+    assert (code, site.state()[0], "A later play" in shown) == (4, "-a", True), shown
 
 
 @pytest.mark.slow

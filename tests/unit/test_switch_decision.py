@@ -13,7 +13,9 @@ FACTS = {
     "The broker was already down": {"fault": Fault.BROKER, "failed_before": True},
     "The test task cannot reach its servers in three attempts, or hangs for 300 s": {"fault": Fault.NO_TEST},
     "The release breaks a task": {"fault": Fault.TASKS},
-    "The same, with `celery_app_deploy_broken_tasks: fail`": {"fault": Fault.TASKS, "rolls_back_broken_tasks": False},
+    "The task fails in the restored release too": {"fault": Fault.TASKS, "fallback_fails": True},
+    "The restored release is worse": {"fault": Fault.TASKS, "fallback_is_worse": True},
+    "The release breaks a task, with `celery_app_deploy_broken_tasks: fail`": {"fault": Fault.TASKS, "rolls_back_broken_tasks": False},
 }
 DECISIONS = {
     "Rolls back, and rejects the release": Decision(Action.ROLL_BACK, blames_release=True),

@@ -5,9 +5,11 @@ from types import SimpleNamespace
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.health import work
+from ansible_collections.celery_platform.stack.plugins.module_utils.health.applications import Application
 from ansible_collections.celery_platform.stack.plugins.module_utils.health.findings import Finding, Severity, distinct
 from ansible_collections.celery_platform.stack.plugins.module_utils.health.monitoring import relayed
 from ansible_collections.celery_platform.stack.plugins.module_utils.health.notifications import Tracker
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.history import deploy_times
 
 REPORTERS = {subject: [("one", ["celery@one"]), ("two", ["celery@two"])] for subject in work.SUBJECTS}
 EXPECTED = {"beats": [False], "queue_wait": {"default": 300}, "periodic_grace": {"default": 1800}}
@@ -19,6 +21,7 @@ def answer(**changes):
         return {name: changes.get(name, value) for name, value in fields.items()}
 
     runs = changed(workers=["celery@one", "celery@two"], latest={"succeeded": 0, "failed": 0}, tasks={}, regressions=[], idle={})
+    runs |= changed(failing=[], repaired=[])
     health = {"schedule": changed(entries=1, report_age=5, overdue={}), "work": runs}
     health |= {} if changes.get("rabbitmq") else {"waits": changed(oldest={"mail": 0}, expired_lease=0, set_aside=0)}
     queue = changed(name="mail", waiting=3, scheduled=None if changes.get("rabbitmq") else 0, consumers=2, paused=None, held=0)
@@ -108,3 +111,35 @@ def test_broken_task_replaces_the_alert_of_prometheus():
     alert = {"labels": {"alertname": "CeleryTasksFailing", "task": "mail"}, "state": "firing", "annotations": {}}
     direct = Finding("CeleryTasksFailing", "", "mail has failed since release new", "mail", rating="problem")
     assert distinct([*relayed("monitor", [alert], 0), direct]) == [direct]
+
+
+def findings_of(deploys=(), **changes):
+    found = Application(deploys=deploys).check({"stdout": answer(**changes)}, 0)[1]
+    return [(one.level, one.command.split()[0]) for one in found if one.name == "CeleryTasksFailing"]
+
+
+@pytest.mark.parametrize(
+    ("last_success", "since", "level"),
+    [
+        (150, 151, "problem"),
+        pytest.param(50, 900, "problem", id="rare task"),
+        pytest.param(50, 99, "warning", id="began before"),
+        pytest.param(201, 202, "warning", id="began afterwards"),
+    ],
+)
+def test_task_that_began_to_fail_during_a_deploy_is_a_problem(last_success, since, level):
+    failing = [{"task": "mail", "last_success": last_success, "since": since, "error": "OSError"}]
+    assert findings_of([(100, 200), (1000, 1100)], failing=failing, tasks=tasks(0, 9)) == [(level, "dead-letters")]
+
+
+@pytest.mark.parametrize(("repaired", "advice"), [([], "rollback"), (["insert"], "dead-letters")])
+def test_rollback_is_not_advised_if_it_would_break_another_task(repaired, advice):
+    assert findings_of(regressions=[BROKEN], repaired=repaired) == [("problem", advice)]
+
+
+def test_deploys_are_read_from_the_audit_log():
+    runs = [("deploy", 1, 2), ("pause", 3, 4), ("rollback", 5, None), ("drain", 7, 8), ("own.yml", 9, None)]
+    at = "1970-01-01T00:00:0{}.000Z".format
+    log = [{"id": name, "operation": name, "started": at(start), "ended": end and at(end)} for name, start, end in runs]
+    fleet = SimpleNamespace(call=lambda hosts, _: {"one": {"runs": log}})
+    assert deploy_times(fleet, "one", 60) == [(1, 2), (5, 7), (9, 60)]

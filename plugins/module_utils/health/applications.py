@@ -7,7 +7,7 @@ import re
 import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from ..host.text import printable
@@ -64,6 +64,8 @@ class Application:
     solo: Collection[str] = ()
     #: Whether a queue without a consumer is reported only once its tasks are late, if their age is known. A deploy must page nobody.
     is_patient: bool = False
+    #: The Unix times at which recent deploys and rollbacks started and ended.
+    deploys: Sequence[tuple[float, float]] = ()
     undrain_command: str = "celery-stack undrain"
 
     def check(self, result: Mapping[str, Any], now: float) -> tuple[list[Row], list[Finding]]:
@@ -154,12 +156,24 @@ class Application:
             text = f"{name} has failed in {one['errors']} of {one['runs']} runs since release {one['release']}, with {one['error']}"
             if blocked := one.get("blocked"):
                 text = f"{name} blocks since release {one['release']}: {one['errors']} of {one['runs']} runs took over {blocked['after']} s"
-            yield replace(self._finding("CeleryTasksFailing", name, text, f"rollback{self._option}"), rating=PROBLEM.value)
+            finding = self._finding("CeleryTasksFailing", name, text, f"rollback{self._option}")
+            if repaired := work.get("repaired"):
+                finding = self._failing(name, f"{text}. Deploy a fix, because {repaired[0]} was failing in the previous release")
+            yield replace(finding, rating=PROBLEM.value)
+        for one in work.get("failing", ()):
+            starts = [start for start, end in self.deploys if start <= one["since"] and one["last_success"] <= end]
+            if starts and (name := one["task"]) not in broken:
+                broken[name], when = one, datetime.fromtimestamp(max(starts), UTC)
+                text = f"{name} has not succeeded since the deploy or rollback of {when:%Y-%m-%d %H:%M} UTC, and fails with {one['error']}"
+                yield replace(self._failing(name, text), rating=PROBLEM.value)
         for name, runs in work["tasks"].items():
             if name not in broken and _exceeds(runs, *TASK_FAILS):
                 text = f"{name} failed in {runs['failed']} of {runs['failed'] + runs['succeeded']} runs in the last ten minutes"
-                next_command = f"dead-letters list --task {shlex.quote(printable(name))} --since 1h{self._option}"
-                yield self._finding("CeleryTasksFailing", name, f"{text}, with {runs['error']}", next_command)
+                yield self._failing(name, f"{text}, with {runs['error']}")
+
+    def _failing(self, task: str, text: str) -> Finding:
+        next_command = f"dead-letters list --task {shlex.quote(printable(task))} --since 1h{self._option}"
+        return self._finding("CeleryTasksFailing", task, text, next_command)
 
     def _check_schedule(self, schedule: Row) -> Iterator[Finding]:
         age = schedule["report_age"]

@@ -10,7 +10,7 @@ from ansible.module_utils.basic import AnsibleModule
 
 from ..host import safe_paths
 from ..host.load_errors import load_advice
-from ..host.systemd_units import Systemd, UnitError
+from ..host.systemd_units import DRAINED, Systemd, UnitError
 from . import comparison, deploy_commands, timers
 from .application_script import ANSWER, ScriptError, answer_in
 from .host_revisions import HostRevisions
@@ -81,6 +81,10 @@ class RevisionCheck(HostRevisions):
             )
             return False
         return bool(reason)
+
+    def runs_workers(self) -> bool:
+        """Return whether a switch of this host would try the release on workers that have run the previous one."""
+        return not os.path.exists(DRAINED) and any("-worker@" in unit for unit in self.units(self.running()))
 
     def check(self) -> None:
         """Run the check of the wanted revision, and pass on its warnings.

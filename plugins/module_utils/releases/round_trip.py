@@ -36,6 +36,8 @@ class RoundTrip:
     silent: list[str]
     #: The tasks that the release breaks (celery_platform/_observability/regressions.py).
     broken: list[dict[str, Any]]
+    #: The figures with which a restored release is compared (celery_platform/_observability/restored_release.py).
+    evidence: dict[str, Any]
 
 
 def without(options: tuple[str, ...], command: Sequence[str]) -> list[str]:
@@ -56,7 +58,7 @@ def run_round_trip(module: AnsibleModule, command: list[str]) -> RoundTrip:
         answer = {"silent": "".join(re.findall("No reply from (.+)", error)[-1:]).split(", "), "broken": answer or []}
     lines = [line for line in f"{out}\n{error}".splitlines() if line and not line.startswith(ANSWER)]
     warnings = [line.removeprefix(WARNING) for line in error.splitlines() if line.startswith(WARNING)]
-    return RoundTrip(code, "\n".join(lines[-CHECK_LINES:]), warnings, answer["silent"], answer["broken"])
+    return RoundTrip(code, "\n".join(lines[-CHECK_LINES:]), warnings, answer["silent"], answer["broken"], answer.get("evidence", {}))
 
 
 def _run(module: AnsibleModule, command: list[str]) -> tuple[int, str, str]:

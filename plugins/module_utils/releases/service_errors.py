@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Collection
+from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
@@ -36,11 +37,16 @@ class InconclusiveTest(UnitError):
 
 
 class ReleaseRejected(UnitError):
-    """This host has rolled back because of a release, which the run's other hosts should leave too."""
+    """This host has found that the run's hosts should leave a release."""
 
-    def __init__(self, message: str, release: str) -> None:
+    def __init__(self, message: str, release: str, blamed: bool = True, unjudged: dict[str, Any] | None = None) -> None:
+        """`blamed` is false if the cause is outside the release. `unjudged` is the comparison of a host that cannot roll back."""
         super().__init__(message)
-        self.release = release
+        self.release, self.blamed, self.unjudged = release, blamed, unjudged
+
+
+class ReleaseKept(UnitError):
+    """This host has undone its automatic rollback, because the previous release is worse."""
 
 
 def summarize(journal: str) -> str:

@@ -48,6 +48,8 @@ class Switch:
     failed_before: bool = False
     #: Whether the previous revision fails too. That is known only after the host has returned to it.
     fallback_fails: bool = False
+    #: Whether the previous revision does not start, or breaks a task that works in the new release. It is known at the same time.
+    fallback_is_worse: bool = False
     #: Whether the inventory wants a release that breaks tasks to be rolled back.
     rolls_back_broken_tasks: bool = True
 
@@ -69,8 +71,8 @@ def decide(switch: Switch) -> Decision:
     if fault is Fault.NONE:
         return Decision(Action.KEEP)
     if fault is Fault.TASKS:
-        rolls_back = switch.rolls_back_broken_tasks and switch.has_fallback and switch.is_new_release
-        return Decision(Action.ROLL_BACK, blames_release=True) if rolls_back else Decision(Action.FAIL)
+        rolls_back = switch.rolls_back_broken_tasks and switch.has_fallback and switch.is_new_release and not switch.fallback_is_worse
+        return Decision(Action.ROLL_BACK, blames_release=not switch.fallback_fails) if rolls_back else Decision(Action.FAIL)
     # A rollback is a remedy, so a fault that its release did not cause must not keep it from the other hosts.
     if fault is Fault.NO_TEST:
         return Decision(Action.KEEP if switch.goes_back else Action.FAIL)

@@ -18,9 +18,27 @@ def _hosts(groups: Mapping[str, Sequence[str]], pattern: str) -> list[str]:
     return [host for host in included if host not in excluded] or ["!all"]
 
 
+def _switch_order(groups: Mapping[str, Sequence[str]], hostvars: Mapping[str, Mapping[str, Any]] | None) -> list[str]:
+    """Return the worker and beat hosts whose next revision this run has checked, in the order in which they switch.
+
+    Ansible forms its batches before it drops unreachable hosts. The first batch is the canary, so hosts that run workers and have
+    something to try come first, and new hosts last. Without `hostvars`, as for --list-hosts, all hosts are returned.
+    """
+    hosts = _hosts(groups, "celery_worker:celery_beat")
+    if hostvars is None:
+        return hosts
+    checks = {host: hostvars[host].get("__celery_app_checked") for host in hosts if host in hostvars}
+    ranks = {
+        host: (not check.get("runs_workers"), not check.get("current"), not check.get("new_revision"), host)
+        for host, check in checks.items()
+        if check is not None
+    }
+    return sorted(ranks, key=ranks.__getitem__) or ["!all"]
+
+
 class FilterModule:
     """Names the filters for Ansible."""
 
     def filters(self) -> dict[str, Any]:
         """Return the filters by name."""
-        return {"_hosts": _hosts}
+        return {"_hosts": _hosts, "_switch_order": _switch_order}

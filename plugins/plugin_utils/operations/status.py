@@ -23,7 +23,7 @@ from ..status import causes, output
 from ..status.applications import beats_first, queue_readers
 from ..status.clusters import check_redundancy
 from ..status.hosts import HostState, check_releases, running_releases
-from . import list_releases
+from . import history, list_releases
 from .fleet import Answers, Call, Fleet, Host, Report, error_of, outage
 from .runtime_command import in_application
 from .status_expectations import Expectations
@@ -54,7 +54,9 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
     findings = [*(finding for state in states for finding in state.findings(now)), *expectations.brokers.findings()]
     for name, host in ((reader["application"], reader["host"]) for reader in readers):
         result = answers[host]["queues"] if host in second else outage(fleet.down.get(host, "no worker host is reachable"))
-        rows, found = expectations.application(name).check(result, now)
+        # Only a task that keeps failing is worth a look at the audit log.
+        deploys = history.deploy_times(fleet, host, now) if '"last_success"' in (result.get("stdout") or "") else []
+        rows, found = replace(expectations.application(name), deploys=deploys).check(result, now)
         queues += rows
         findings += found
         if rows and _lacks_tasks(fleet, host, parse_answer(result["stdout"])):

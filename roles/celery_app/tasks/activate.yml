@@ -18,14 +18,13 @@
     wait: false
     state: active
   register: __celery_app_activated
-  # reject.yml reports this failure.
-  failed_when: __celery_app_activated is failed and __celery_app_activated.rejected is not defined
+  # stop.yml reports the failures of all hosts together.
+  ignore_errors: true
+  ignore_unreachable: true
 
-- name: Restore the previous release on the hosts that have switched
-  ansible.builtin.include_tasks: {file: reject.yml, apply: {tags: [always]}}
-  vars:
-    __celery_app_rejection: "{{ __celery_app_activated }}"
-  when: __celery_app_activated.rejected is defined
+- name: Stop the run if a host has failed
+  ansible.builtin.include_tasks: {file: stop.yml, apply: {tags: [always]}}
+  when: __celery_app_activated is failed or __celery_app_activated is unreachable
 
 - name: Wait for busy workers, and update the host's records
   ansible.builtin.include_tasks: after_switch.yml

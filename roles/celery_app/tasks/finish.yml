@@ -13,11 +13,10 @@
     state: finished
   when: __celery_app_activated.pending | default('') in __celery_app_due | default(['later'])
   register: __celery_app_finished
-  # reject.yml reports this failure.
-  failed_when: __celery_app_finished is failed and __celery_app_finished.rejected is not defined
+  # stop.yml reports the failures of all hosts together.
+  ignore_errors: true
+  ignore_unreachable: true
 
-- name: Restore the previous release on the hosts that have switched
-  ansible.builtin.include_tasks: {file: reject.yml, apply: {tags: [always]}}
-  vars:
-    __celery_app_rejection: "{{ __celery_app_finished }}"
-  when: __celery_app_finished.rejected is defined
+- name: Stop the run if a host has failed
+  ansible.builtin.include_tasks: {file: stop.yml, apply: {tags: [always]}}
+  when: __celery_app_finished is failed or __celery_app_finished is unreachable

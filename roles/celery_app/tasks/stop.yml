@@ -1,46 +1,54 @@
 ---
-# This host has rolled back because of its release. A failure ends the play, so this host first rolls back the others, one at a time.
-- name: Restore the previous release on the other hosts
-  celery_platform.stack.celery_revision:
-    application: "{{ __options.application }}"
-    path: "{{ __options.path }}"
-    releases: "{{ __options.releases }}"
-    links: "{{ __options.links }}"
-    overlap: "{{ __options.overlap }}"
-    previous: "{{ __options.previous }}"
-    rejected: "{{ __celery_app_rejection.rejected }}"
-    state: reverted
-  vars:
-    __options: "{{ hostvars[__celery_app_host].__celery_app_activated.revert }}"
-  delegate_to: "{{ __celery_app_host }}"
-  loop: "{{ __celery_app.hosts | reject('==', inventory_hostname) | map('extract', hostvars)
-    | selectattr('__celery_app_activated.revert', 'defined') | map(attribute='inventory_hostname') }}"
-  loop_control:
-    loop_var: __celery_app_host
-  register: __celery_app_reverted
-  # The next task reports each host that has failed.
-  ignore_errors: true
-  ignore_unreachable: true
+# A host has failed to switch. plugins/plugin_utils/operations/rollout.py decides what that means for all hosts.
+- name: Stop the run
+  run_once: true
+  any_errors_fatal: true
+  block:
+    - name: Read which hosts must return to their previous release
+      celery_platform.stack._operation:
+        call: rollout.plan
+        facts: {applications: "{{ __site.service_hosts_by_application }}"}
+        by_host: &results
+          facts: __site_facts
+          checked: __celery_app_checked
+          activated: __celery_app_activated
+          finished: __celery_app_finished
+      register: __celery_app_plan
 
-- name: Stop the deploy
-  ansible.builtin.fail:
-    msg: |-
-      {{ __celery_app_rejection.msg }}
-      {% if __restored %}
-      Also rolled back, because this run had switched them: {{ __restored | join(', ') }}.
-      {% endif %}
-      {% for result in __failed %}
-      {{ result.__celery_app_host }} could not be rolled back: {{ result.msg }}
-      {% endfor %}
-      {% if __earlier %}
-      An earlier run had switched these hosts, which keep the release: {{ __earlier | join(', ') }}.
-      {% endif %}
-      {% if __failed or __earlier %}
-      To complete the rollback, run: {{ 'rollback' | celery_platform.stack._command }} --application {{ celery_app_name }}
-      {% endif %}
-  vars:
-    __results: "{{ __celery_app_reverted.results | default([]) }}"
-    __restored: "{{ __results | select('changed') | map(attribute='__celery_app_host') }}"
-    __failed: "{{ __results | select('failed') + __results | reject('failed') | select('unreachable') }}"
-    __earlier: "{{ __celery_app.hosts | reject('==', inventory_hostname) | map('extract', hostvars)
-      | selectattr('__celery_app_checked.new_release', 'false') | map(attribute='inventory_hostname') }}"
+    - name: Restore the previous release, host by host
+      celery_platform.stack.celery_revision:
+        application: "{{ item.application }}"
+        path: "{{ item.path }}"
+        releases: "{{ item.releases }}"
+        keep_releases: "{{ item.keep_releases }}"
+        links: "{{ item.links }}"
+        overlap: "{{ item.overlap }}"
+        try_command: "{{ item.try_command }}"
+        program: "{{ item.program }}"
+        previous: "{{ item.previous }}"
+        rejected: "{{ item.rejected }}"
+        blamed: "{{ item.blamed }}"
+        unjudged: "{{ item.unjudged or omit }}"
+        state: reverted
+      delegate_to: "{{ item.host }}"
+      loop: "{{ __celery_app_plan.restore }}"
+      loop_control:
+        label: "{{ item.host }}"
+        break_when: __celery_app_reverted.kept is defined
+      register: __celery_app_reverted
+      # The last task reports each host that has failed.
+      ignore_errors: true
+      ignore_unreachable: true
+
+    - name: Read the outcome
+      celery_platform.stack._operation:
+        call: rollout.plan
+        facts:
+          applications: "{{ __site.service_hosts_by_application }}"
+          reverted: "{{ __celery_app_reverted.results | default([]) }}"
+        by_host: *results
+      register: __celery_app_outcome
+
+    - name: Stop the run
+      ansible.builtin.fail:
+        msg: "{{ __celery_app_outcome.message }}"

@@ -1,0 +1,130 @@
+"""The outcome of a deploy for every combination of three hosts' states and results, and the order in which they switch."""
+
+import itertools
+
+import pytest
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.play_hosts import _switch_order
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import rollout
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.rollout import Host, Result
+
+NAMES = ["host1", "host2", "host3"]
+OLD, NEW = "old-py3.13", "new-py3.13"
+BROKEN = "shop.mail failed in 9 of 9 runs"
+#: What a host's turn brings. A host that is `ahead` got the release in an earlier run, and a `lost` host becomes unreachable.
+KINDS = ("switches", "rejects", "keeps", "fails", "lost", "unreachable", "outside", "new", "new rejects", "new fails", "drained", "ahead")
+
+
+class Run:
+    """Takes the steps of playbooks/_celery.yml and stop.yml, with the results that the module returns."""
+
+    def __init__(self, kinds, batches):
+        self.kinds = dict(zip(NAMES, kinds, strict=True))
+        self.before = {name: "" if "new" in kind else NEW if kind == "ahead" else OLD for name, kind in self.kinds.items()}
+        self.releases, self.activated = dict(self.before), {}
+        self.checked = {
+            name: {"current": self.before[name], "new_revision": kind != "ahead", "runs_workers": "new" not in kind and kind != "drained"}
+            for name, kind in self.kinds.items()
+            if kind not in ("unreachable", "outside")
+        }
+        hostvars = {name: {"__celery_app_checked": self.checked[name]} if name in self.checked else {} for name in NAMES}
+        self.order = [name for name in _switch_order({"celery_worker": NAMES}, hostvars) if name != "!all"]
+        for batch in batches(self.order):
+            self.activated |= {name: self.activate(name) for name in batch}
+            if any("msg" in result for result in self.activated.values()):
+                break
+        self.restore = self.plan()["restore"]
+        for item in self.restore:
+            self.releases[item["host"]] = self.before[item["host"]]
+        self.message = self.plan(reverted=[{"item": item, "current": self.before[item["host"]]} for item in self.restore])["message"]
+
+    def activate(self, name):
+        kind = self.kinds[name]
+        if kind == "lost":
+            return {"unreachable": True, "msg": "Connection closed"}
+        self.releases[name] = OLD if kind == "rejects" else NEW
+        result = {"current": self.releases[name]}
+        if self.releases[name] != self.before[name]:
+            result["revert"] = {"previous": self.before[name] and "digest"}
+        if "rejects" in kind:
+            return result | {"failed": True, "msg": BROKEN, "rejected": NEW, "blamed": True, "unjudged": "new" in kind and {"broken": []}}
+        if kind == "keeps":
+            return result | {"failed": True, "msg": BROKEN, "kept": True}
+        return result | ({"failed": True, "msg": "The test could not be run."} if "fails" in kind else {})
+
+    def plan(self, **results):
+        facts = {name: {"unreachable": kind == "unreachable"} for name, kind in self.kinds.items() if kind != "outside"}
+        results |= {"facts": facts, "checked": self.checked, "activated": self.activated, "finished": {}}
+        return rollout.plan({}, applications={"shop": NAMES}, **results)
+
+    def ran(self, *kinds):
+        return [name for name in self.activated if self.kinds[name] in kinds]
+
+
+@pytest.mark.parametrize(
+    "batches", [lambda order: [[name] for name in order], lambda order: [order[:1], order[1:]]], ids=["serial", "canary"]
+)
+def test_invariants_hold_for_all_combinations(batches):
+    for kinds in itertools.product(KINDS, repeat=3):
+        run = Run(kinds, batches)
+        restored, context = [item["host"] for item in run.restore], (kinds, run.message)
+        switched = [name for name, result in run.activated.items() if "revert" in result]
+        if any(one["runs_workers"] for one in run.checked.values()):
+            assert run.checked[run.order[0]]["runs_workers"], context
+        assert set(restored) <= set(switched), context
+        if not any("msg" in result for result in run.activated.values()):
+            assert (restored, run.message) == ([], ""), context
+            continue
+        if run.ran("rejects", "new rejects") and not run.ran("keeps"):
+            assert sorted(restored) == sorted(switched), context
+            assert ("To complete the rollback" in run.message) == ("ahead" in kinds), context
+            judges = [item["host"] for item in run.restore if item["unjudged"]]
+            assert judges == ([] if run.ran("rejects") else run.ran("switches", "fails")[:1]), context
+        else:
+            assert set(restored) <= set(run.ran("new fails")), context
+        if run.ran("rejects", "new rejects", "keeps"):
+            assert run.message.splitlines()[0].endswith(BROKEN), context
+        # Every host is named, unless it is known to have the only release, or still has none.
+        known = {name: run.releases[name] for name in run.checked if name not in run.ran("lost")}
+        differing = [name for name, release in known.items() if release] if len({*known.values()} - {""}) > 1 else []
+        failed = [name for name, result in run.activated.items() if "msg" in result]
+        for name in (*differing, *failed, *restored, *(set(NAMES) - known.keys())):
+            assert name in run.message, context
+
+
+@pytest.mark.parametrize(
+    ("kinds", "is_removed"),
+    [
+        (("new fails", "outside", "outside"), True),
+        (("new fails", "unreachable", "new"), True),
+        pytest.param(("new fails", "new", "new"), False, id="first deploy"),
+        pytest.param(("new fails", "switches", "outside"), False, id="another host runs the release"),
+    ],
+)
+def test_failed_new_host_keeps_only_code_that_other_hosts_run(kinds, is_removed):
+    run = Run(kinds, lambda order: [order])
+    assert (run.releases["host1"] == "", "deploy --keep-release" in run.message) == (is_removed, is_removed)
+
+
+def test_host_that_cannot_be_restored_is_named():
+    run = Run(("switches", "rejects", "switches"), lambda order: [order])
+    one, three = run.restore
+    reverted = [{"item": one, "unreachable": True, "msg": "No route"}, {"item": three, "failed": True, "msg": "No space", "current": NEW}]
+    assert run.plan(reverted=reverted)["message"].splitlines()[1:] == [
+        "host1: It could not be rolled back. No route",
+        "host3: It could not be rolled back. No space",
+        "The hosts of shop now have these releases: new on host3; old on host2.",
+        f"To complete the rollback, run: {rollout.command('rollback')} --application shop",
+    ]
+
+
+def test_rejection_restores_no_host_of_another_application():
+    run = Run(("switches", "rejects", "switches"), lambda order: [order])
+    results = {"facts": {}, "checked": run.checked, "activated": run.activated, "finished": {}}
+    plan = rollout.plan({}, applications={"shop": NAMES[:2], "blog": NAMES[2:]}, **results)
+    assert [item["host"] for item in plan["restore"]] == ["host1"]
+
+
+@pytest.mark.parametrize(("result", "messages", "status"), [(Result.SWITCHED, (), 4), (Result.REJECTED, (BROKEN,), 2)])
+def test_rejection_outranks_an_unreachable_host_in_the_exit_status(result, messages, status):
+    hosts = [Host("one", Result.UNREACHABLE), Host("two", result, messages=messages)]
+    assert rollout.decide("shop", hosts).exit_status == status
