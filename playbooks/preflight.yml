@@ -105,6 +105,12 @@
       ansible.builtin.import_role:
         name: celery_platform.stack.site
 
+    - name: Check that --limit suits a new host
+      ansible.builtin.include_tasks: {file: tasks/guard_limit.yml, apply: {tags: [always]}}
+      when:
+        - ansible_limit is defined and not check_settings_without_hosts | default(false)
+        - __firewall.excluded_brokers | length > 0
+
     - name: Create the application archive
       ansible.builtin.import_role:
         name: celery_platform.stack.celery_app

@@ -4,6 +4,7 @@
   import_playbook: ../preflight.yml
   vars:
     site_keep_release: true
+    __site_reconfigures: true
 
 - name: Check that the inventory has no undeployed changes
   hosts: ~^celery_platform$

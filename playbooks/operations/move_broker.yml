@@ -6,6 +6,7 @@
   import_playbook: ../site.yml
   vars:
     site_keep_release: true
+    __site_reconfigures: true
     __stored_data_moves: true
 
 - name: Move remaining tasks from the previous broker

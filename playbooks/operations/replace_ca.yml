@@ -27,6 +27,7 @@
   import_playbook: ../site.yml
   vars:
     site_keep_release: true
+    __site_reconfigures: true
     pki_next_ca: *first_stage
 
 - name: Replace the signing CA
@@ -51,6 +52,7 @@
   import_playbook: ../site.yml
   vars:
     site_keep_release: true
+    __site_reconfigures: true
 
 - name: Remove the old CA
   hosts: ~^celery_platform$
@@ -74,6 +76,7 @@
   import_playbook: ../site.yml
   vars:
     site_keep_release: true
+    __site_reconfigures: true
 
 - name: Show how to save the new CA
   hosts: ~^celery_platform$

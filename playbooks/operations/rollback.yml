@@ -13,7 +13,7 @@
   strategy: linear
   become: true
   gather_facts: false
-  # What one host lacks, or what does not start on one, becomes current on none.
+  # A release that does not start on one host becomes current on none.
   any_errors_fatal: true
   tasks:
     - name: Check which hosts are reachable
@@ -54,6 +54,7 @@
             facts:
               application: "{{ celery_app_name }}"
               listings: "{{ dict(__hosts | zip(__hosts | map('extract', hostvars, '__rollback_kept'))) }}"
+              duties: "{{ __celery_app.duties }}"
           vars:
             __hosts: "{{ __celery_app.hosts | select('in', ansible_play_hosts) }}"
           register: __rollback_plan
@@ -63,6 +64,7 @@
             <<: *releases
             choose: "{{ __rollback_plan.releases[inventory_hostname] }}"
           register: __rollback
+          when: inventory_hostname in __rollback_plan.releases
 
     - name: Check that the release starts with the current settings
       ansible.builtin.import_role:
@@ -139,6 +141,12 @@
         __celery_app_rollback: "{{ __rollback_plan.direction }}"
       when: __rollback is not skipped
 
+    - name: Drain the hosts that lack the release
+      celery_platform.stack.celery_drain:
+        state: drained
+        note: by a rollback to a release that this host lacks. Run deploy --keep-release before undrain
+      when: inventory_hostname in __rollback_plan.drain | default([]) and __rollback_kept is not skipped and not __rollback_kept.drained
+
     - name: Check that all services have started
       ansible.builtin.fail:
         msg: "{{ __celery_app_activated.problem }}"
@@ -191,3 +199,8 @@
         - name: Show the active release
           ansible.builtin.debug:
             msg: "{{ __rollback_report.text }}"
+
+        - name: Check that no host still runs the newer release
+          ansible.builtin.fail:
+            msg: "The rollback of {{ celery_app_name }} is incomplete on {{ __rollback_report.problem }}."
+          when: __rollback_report.problem | length > 0

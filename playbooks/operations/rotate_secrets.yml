@@ -83,6 +83,7 @@
   import_playbook: ../site.yml
   vars:
     site_keep_release: true
+    __site_reconfigures: true
   when: not __rotate.revoking | default(false)
 
 - name: Remove the old secrets
@@ -137,6 +138,7 @@
   import_playbook: ../site.yml
   vars:
     site_keep_release: true
+    __site_reconfigures: true
   when: not __rotate.pauses | default(false)
 
 - name: Remove the old secrets from the vault

@@ -79,6 +79,7 @@
   import_playbook: deployed.yml
   vars: &keep_release
     site_keep_release: true
+    __site_reconfigures: true
     rabbitmq_upgrade: true
 
 - name: Start the upgrade

@@ -10,6 +10,7 @@ description:
   - A refused connection passes, because the firewall drops packets, and the service may not run yet.
 options:
   targets: {description: "The C(host), C(address) and C(port) of each service.", type: list, elements: dict, required: true}
+  listening: {description: Whether a refused connection counts as blocked., type: bool, default: false}
 author: Celery Platform
 """
 
@@ -27,7 +28,7 @@ from ansible.module_utils.basic import AnsibleModule
 _TIMEOUT = 4
 
 
-def _obstacle(target: dict[str, Any]) -> str:
+def _obstacle(target: dict[str, Any], listening: bool = False) -> str:
     source = ""
     try:
         family, _, _, _, place = socket.getaddrinfo(target["address"], target["port"], type=socket.SOCK_DGRAM)[0]
@@ -36,18 +37,19 @@ def _obstacle(target: dict[str, Any]) -> str:
             route.connect(place)
             source = f" from {route.getsockname()[0]}"
         socket.create_connection((target["address"], target["port"]), _TIMEOUT).close()
-    except ConnectionRefusedError:
-        pass
     except OSError as error:
-        return f"port {target['port']} of {target['host']} ({target['address']}){source}: {error.strerror or error}"
+        if listening or not isinstance(error, ConnectionRefusedError):
+            return f"port {target['port']} of {target['host']} ({target['address']}){source}: {error.strerror or error}"
     return ""
 
 
 def main() -> None:
     """Run the module."""
-    module = AnsibleModule({"targets": {"type": "list", "elements": "dict", "required": True}}, supports_check_mode=True)
+    options = {"targets": {"type": "list", "elements": "dict", "required": True}, "listening": {"type": "bool", "default": False}}
+    module = AnsibleModule(options, supports_check_mode=True)
     with ThreadPoolExecutor(32) as threads:
-        module.exit_json(changed=False, blocked=[*filter(None, threads.map(_obstacle, module.params["targets"]))])
+        found = threads.map(lambda target: _obstacle(target, module.params["listening"]), module.params["targets"])
+        module.exit_json(changed=False, blocked=[*filter(None, found)])
 
 
 if __name__ == "__main__":

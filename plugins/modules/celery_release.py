@@ -23,6 +23,12 @@ options:
     description: Branch, tag or commit of I(repository).
     type: str
     default: HEAD
+  commit:
+    description: >-
+      The result C(commit) of an earlier run. Unless it is empty or dirty, that commit is packed instead of I(version), or instead of the
+      files in a local I(source).
+    type: str
+    default: ""
   subdirectory:
     description: The application's directory in I(repository), if it is not the root. Only this directory is packaged.
     type: str
@@ -206,7 +212,7 @@ from ansible.module_utils.basic import AnsibleModule
 from packaging.requirements import Requirement
 from packaging.version import Version
 
-from ..module_utils.builds import exclusions, lock_file, pins, wheels
+from ..module_utils.builds import exclusions, lock_file, pins, recorded_commit, wheels
 from ..module_utils.builds.build_system import builders, is_no_package, pyproject
 from ..module_utils.builds.logins import variables_of_git, without_repository_logins
 from ..module_utils.builds.required_python import required_python
@@ -288,7 +294,9 @@ def fetch(repository: str, version: str, folder: Path) -> None:
     try:
         git(folder, "fetch", "--quiet", "--force", "--prune", "origin", *wanted, variables=variables)
     except OSError as error:
-        raise OSError(f"{error}\nTo change only settings, set site_keep_release (--keep-release), which needs no source.") from None
+        raise OSError(
+            f"{error}\nTo change only settings, set site_keep_release (--keep-release). Only a new host needs the source."
+        ) from None
     for name in (f"refs/fetched/{version}", f"refs/tags/{version}", version):
         with contextlib.suppress(OSError):
             commit = git(folder, "rev-parse", "--verify", "--quiet", f"{name}^{{commit}}")[0].strip()
@@ -576,7 +584,7 @@ def main() -> None:
     lists |= {"private": {"type": "list", "elements": "path", "default": []}}
     paths = {name: {"type": "path", "required": True} for name in ("source", "requirements", "runtime", "dest")}
     more = {"install": {"type": "bool", "default": True}} | {name: {"type": "str", "default": ""} for name in ("state", "group")}
-    more |= {name: {"type": "str", "default": ""} for name in ("subdirectory", "build_id", "member")}
+    more |= {name: {"type": "str", "default": ""} for name in ("commit", "subdirectory", "build_id", "member")}
     more |= {"environment": {"type": "dict", "default": {}, "no_log": True}}
     more |= {"repository": {"type": "str", "default": "", "no_log": True}, "version": {"type": "str", "default": "HEAD"}}
     package = {"requirements": {"type": "list", "elements": "str", "required": True}, "pins": {"type": "path", "required": True}}
@@ -602,16 +610,19 @@ def work(module: AnsibleModule, dest: Path) -> None:
         requirements = source / "requirements.txt"
     if not repository and not source.exists():
         module.fail_json(msg=f"Cannot package the application: {source} does not exist. Check celery_app_source.")
+    private, kept = module.params["private"], recorded_commit.is_complete(module.params["commit"]) and module.params["commit"]
     try:
         if repository:
-            fetch(repository, module.params["version"], source)
+            fetch(repository, kept or module.params["version"], source)
             source = subdirectory_of(source, module.params["subdirectory"])
+        elif kept and commit_of(source, chosen_files(source, exclude, include, private)) != kept:
+            source, requirements, *private = recorded_commit.check_out(git, kept, dest, source, requirements, *private)
         if module.params["package"]:
             (lines, locked), files = pinned(module, source, runtime, environment), []
         else:
             lines = required(requirements, source, extras, groups, module.warn, module.params["member"], environment)
             locked = requirements.name in lock_file.NAMES
-            files = chosen_files(source, exclude, include, module.params["private"]) if source.is_dir() else []
+            files = chosen_files(source, exclude, include, private) if source.is_dir() else []
             if exclude and source.is_dir():
                 dropped = set(map(Path, names_of(source))) - {path.relative_to(source) for path in files}
                 unexpected = [name for name in dropped if not exclusions.is_excluded(name, ALWAYS_EXCLUDED)]

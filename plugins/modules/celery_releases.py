@@ -37,6 +37,14 @@ rollback:
   description: The unfinished rollback, with the names of its C(origin) and C(target) and whether it goes C(forward), or null.
   returned: always
   type: dict
+deployed:
+  description: Whether the host has a current revision.
+  returned: always
+  type: bool
+drained:
+  description: Whether the host is drained.
+  returned: always
+  type: bool
 chosen:
   description: The release that was chosen.
   returned: when I(choose) is given
@@ -50,7 +58,7 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
-from ..module_utils.host.systemd_units import Systemd, UnitError, remove_files, replace_link, result_of
+from ..module_utils.host.systemd_units import DRAINED, Systemd, UnitError, remove_files, replace_link, result_of
 from ..module_utils.releases.release_history import History, release_id
 from ..module_utils.releases.revisions import PREVIOUS, RELEASE, locked
 
@@ -144,6 +152,8 @@ def work(module: AnsibleModule) -> dict[str, Any]:
     known = found(history)
     result = {
         "changed": finished,
+        "deployed": os.path.islink(os.path.join(top, "current")),
+        "drained": os.path.exists(DRAINED),
         "releases": [release for release in known if release["state"] != "removed"],
         "removed": [release for release in known if release["state"] == "removed"],
         "rollback": asdict(history.rollback) if history.rollback else None,

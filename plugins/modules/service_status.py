@@ -96,8 +96,10 @@ def main() -> None:
         return plain(run(*journal, f"_SYSTEMD_UNIT={name}") or run(*journal, f"--unit={name}"))
 
     systemd, drained = Systemd(module), os.path.exists(DRAINED)
+    # The inventory does not say which host has a scheduled companion.
+    timers = [os.path.basename(path) for path in glob.glob(f"{APPLICATIONS}/*/current/timers/*.timer")]
     try:
-        services = read_units(module.params["units"], module.params["expected"], log, copies_of(systemd, "celery-*"))
+        services = read_units(module.params["units"], [*module.params["expected"], *timers], log, copies_of(systemd, "celery-*"))
     except OSError as error:
         module.fail_json(msg=str(error))
     for link in glob.glob(f"{APPLICATIONS}/*/current"):

@@ -24,13 +24,13 @@ FILES = [
 ]
 
 
-def test_companions_run_on_their_hosts():
-    def paths(*names):
-        return [unit["path"] for unit in companion_units(COMPANIONS, "celery-shop", names, "one")]
-
-    web = "units/celery-shop-companion@web.service"
-    assert paths("one") == [web, "timers/celery-shop-timer@clean.service", "timers/celery-shop-timer@clean.timer"]
-    assert paths("two", "celery_beat") == [web, "units/celery-shop-companion@import.service"]
+def test_scheduled_companion_has_a_service_and_a_timer():
+    assert [unit["path"] for unit in companion_units(COMPANIONS, "celery-shop")] == [
+        "units/celery-shop-companion@web.service",
+        "units/celery-shop-companion@import.service",
+        "timers/celery-shop-timer@clean.service",
+        "timers/celery-shop-timer@clean.timer",
+    ]
 
 
 def test_valid_settings_reach_the_units(tmp_path):
@@ -45,7 +45,7 @@ def test_valid_settings_reach_the_units(tmp_path):
     assert "hunter22" not in str(drop_in)
     assert site.value("__celery_app.credential_files") == {"SHOP_CONFIG": "/run/secrets/shop.cfg", "PYTHONPATH": "/run/secrets"}
 
-    site.inventory.get_host("one").set_variable("companion", companion_units(COMPANIONS, "", ["one"], "one")[0]["vars"]["companion"])
+    site.inventory.get_host("one").set_variable("companion", companion_units(COMPANIONS, "")[0]["vars"]["companion"])
     unit = site.render("celery_app/templates/companion.service.j2")
     assert ' companion gunicorn shop.wsgi --name 50%%\\x20$$off ""\n' in unit
     assert f"ConditionPathExists=!{DRAINED}\n" in unit

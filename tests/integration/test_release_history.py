@@ -26,9 +26,11 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.releases imp
     round_trip,
     service_switch,
 )
+from ansible_collections.celery_platform.stack.plugins.module_utils.releases.deployed_revision import Revision
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases.service_errors import ReleaseKept, ReleaseRejected
 from ansible_collections.celery_platform.stack.plugins.modules import celery_drain, celery_releases, celery_revision
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.released.releases import release_table, rollback_plan
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import rollback
 
 UNIT = "celery-shop-worker@default.service"
 WEB, TIMER = "celery-shop-companion@web.service", "celery-shop-timer@clean.timer"
@@ -117,7 +119,7 @@ class Host:
             self.monkeypatch.setattr(module, "UNITS", f"{self.folder}/units")
         for module in (ownership, revisions):
             self.monkeypatch.setattr(module, "CONTAINERS", f"{self.folder}/containers")
-        for module in (activation, revision_check, revision_switch):
+        for module in (activation, celery_releases, revision_check, revision_switch):
             self.monkeypatch.setattr(module, "DRAINED", f"{self.folder}/drained")
         self.monkeypatch.setattr(celery_releases, "Systemd", self.systemd)
         params = {"application": "shop", "path": f"{self.folder}/etc", "releases": str(self.releases), **params}
@@ -741,6 +743,56 @@ def test_host_that_was_drained_during_a_release_follows_the_others(hosts):
     assert [roll_back(*hosts), roll_back(*hosts)] == ["bb!", "aa!"]
 
 
+def plan_rollback(hosts, to="", **duties):
+    listings = {host.folder.name: host.listing() for host in hosts}
+    duties = {name: {"queues": ["mail"], "beat": False, "is_shared": False} | (duties if name == "two" else {}) for name in listings}
+    plan = rollback.plan({"to": to and to * 12}, application="shop", listings=listings, duties=duties)
+    return {host: name[0] for host, name in plan["releases"].items()}, plan["drain"], plan["left"]
+
+
+@pytest.mark.parametrize(
+    ("duties", "reason"),
+    [({}, ""), ({"queues": ["mail", "video"]}, "last worker of video"), ({"beat": True}, "last beat"), ({"is_shared": True}, "other appl")],
+)
+def test_host_that_lacks_the_previous_release_is_drained_unless_it_is_needed(hosts, duties, reason):
+    deploy("a", hosts[0])
+    deploy("b", *hosts)
+    releases, drain, left = plan_rollback(hosts, **duties)
+    assert (releases, drain, list(left)) == ({"one": "a"}, *(([], ["two"]) if reason else (["two"], [])))
+    assert reason in left.get("two", "")
+
+
+def test_last_undrained_worker_is_left_running(hosts):
+    deploy("a", hosts[0])
+    deploy("b", *hosts)
+    hosts[0].drain()
+    assert plan_rollback(hosts) == ({"one": "a"}, [], {"two": "it is the last worker of mail"})
+
+
+def test_drained_host_neither_blocks_the_next_rollback_nor_returns_to_the_rolled_back_release(hosts):
+    one, two = hosts
+    deploy("ab", one)
+    deploy("c", one, two)
+    roll_back(one)
+    two.drain()
+    assert plan_rollback(hosts) == ({"one": "a"}, ["two"], {})
+    two.deploy("b")
+    two.undrain()
+    assert plan_rollback(hosts) == ({"one": "a"}, ["two"], {})
+
+
+def test_rollback_skips_a_host_without_a_deploy(hosts):
+    deploy("ab", hosts[0])
+    assert plan_rollback(hosts) == ({"one": "a"}, [], {})
+
+
+@pytest.mark.parametrize("to", ["c", "f"])
+def test_no_host_is_drained_for_a_step_forward_or_an_unknown_release(hosts, to):
+    deploy("ab", *hosts)
+    hosts[0].build("c")
+    assert plan_rollback(hosts, to) == ({"one": to, "two": to}, [], {})
+
+
 # --- Hosts that version 0.2.0 deployed ---
 
 
@@ -872,6 +924,11 @@ def test_host_keeps_a_release_that_breaks_a_task_if_it_is_only_to_fail(host):
     assert (host.letter(), (host.top / "previous").resolve().name[0]) == ("b", "a")
     host.fail_to_deploy("b", None, try_command=COMPARE)
     assert (host.letter(), roll_back(host)) == ("a", "refused")
+
+
+def test_new_host_runs_no_deploy_commands_for_the_release_that_it_joins(host):
+    host.deploy("a", commit="0123456789ab", deploy_commands=["migrate"], keep_release=True)
+    assert (host.checked["commands_due"], Revision(f"{host.top}/current").commit()) == (False, "0123456789ab")
 
 
 def test_deploy_of_settings_is_not_compared(host):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import socket
 import subprocess
 import sys
@@ -192,6 +193,26 @@ def test_restored_release_decides_for_the_other_hosts(tmp_path, restored, releas
 
     assert (code, site.state()[0], text in shown) == (2, releases, True), shown
     assert "failed" not in "".join(path.read_text() for path in tmp_path.glob("*/opt/releases/.history.json"))
+
+
+@pytest.mark.parametrize("is_needed", [False, pytest.param(True, marks=pytest.mark.slow)])
+def test_rollback_with_a_host_that_lacks_the_previous_release(tmp_path, is_needed):
+    site = Site(tmp_path)
+    site.deploy("a", serial=2)
+    site.hosts["new"] = {"celery_worker_list": [{"name": "video", "queues": ["video"]}]} if is_needed else {}
+    site.deploy("b", serial=3)
+    site.state()
+    plays = yaml.safe_load((REPOSITORY / "playbooks/operations/rollback.yml").read_text())
+    # The real module would drain the machine that runs this test.
+    (drain,) = (task for task in plays[-1]["tasks"] if task.pop("celery_platform.stack.celery_drain", None))
+    drain["debug"] = {"msg": "Draining {{ inventory_hostname }}."}
+
+    code, shown = site.run(plays)
+
+    assert (code, site.state()) == (2 if is_needed else 0, ("aab", ["current migrate down"])), shown
+    assert re.findall(r"Draining (\w+)", shown) == ([] if is_needed else ["new"])
+    assert re.search(r"deploy --keep-release && .* undrain new", shown), shown
+    assert ("it is the last worker of video" in shown) == is_needed
 
 
 @pytest.mark.slow

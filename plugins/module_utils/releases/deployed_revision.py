@@ -9,12 +9,16 @@ import json
 import os
 import re
 import socket
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
 from ..formats.layout import KEY_ID_SIZE
 from ..host import safe_paths
+from ..host.text import printable
+from .release_history import HISTORY_FILE
+from .revisions import TIMERS
 
 #: One directory for each application.
 APPLICATIONS = "/etc/celery"
@@ -87,9 +91,17 @@ class Revision:
         link = self.directory / "release"
         return os.readlink(link) if link.is_symlink() and link.exists() else ""
 
+    def commit(self) -> str:
+        """Return the Git commit that the host's history records for the release; '' if it is unknown."""
+        release = Path(self.release() or "/")
+        with suppress(OSError, ValueError, LookupError, TypeError):
+            return printable(json.loads((release.parent / HISTORY_FILE).read_bytes())["releases"][release.name]["commit"], 100)
+        return ""
+
     def profile(self) -> dict[str, Any]:
         """Return the facts that the filter `storage_plans` compares. They contain no secret. A damaged revision has an `error`."""
-        found: dict[str, Any] = {"release": self.release(), "image": self.text("release/image")}
+        found: dict[str, Any] = {"release": self.release(), "image": self.text("release/image"), "commit": self.commit()}
+        found["timers"] = sorted(path.name for path in self.directory.glob(f"{TIMERS}/*.timer"))
         try:
             settings: dict[str, Any] = {name: value for name, value in self.settings().items() if name in STORAGE_SETTINGS}
             settings["queues"] = json.loads(settings["queues"])

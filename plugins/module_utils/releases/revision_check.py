@@ -66,10 +66,10 @@ class RevisionCheck(HostRevisions):
 
     def commands_due(self) -> bool:
         """Return whether this run must execute the deploy commands. Warn if they are due in a run that keeps the release."""
-        wanted = self._module.params.get("deploy_commands")
+        wanted, keeps_release = self._module.params.get("deploy_commands"), self._module.params.get("keep_release")
         if self.new_release() or not wanted:
-            return self.new_release()
-        done, keeps_release = self._history().commands, self._module.params["keep_release"]
+            return self.new_release() and not keeps_release
+        done = self._history().commands
         if done is None:
             return not keeps_release
         reason = deploy_commands.reason_to_run(wanted, done, self._current, self._next)

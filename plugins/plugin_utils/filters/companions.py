@@ -10,7 +10,6 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from typing import Any
 
 from ...module_utils.releases.revisions import TIMERS
-from ..model.topology import runs_companion
 from ..values.commands import invalid_commands
 
 Entry = Mapping[str, Any]
@@ -28,15 +27,11 @@ def _listed(value: str | Iterable[str] | None) -> list[str]:
     return [value] if isinstance(value, str) else list(value or ())
 
 
-def companion_units(
-    companions: Iterable[Entry], prefix: str, names: Sequence[str], first_host: str, directory: str = ""
-) -> list[dict[str, Any]]:
-    """Return the `path` and the template's `vars` for each unit file of the companions and timers that a host runs."""
+def companion_units(companions: Iterable[Entry], prefix: str, directory: str = "") -> list[dict[str, Any]]:
+    """Return the `path` and the template's `vars` for each unit file of companions and their timers."""
     units = []
     for companion in companions:
         schedule = companion.get("schedule")
-        if not runs_companion(companion, names, first_host):
-            continue
         variables = {"companion": {"name": companion["name"], "words": shlex.split(companion["command"]), "schedule": schedule or ""}}
         stem = f"{TIMERS}/{prefix}-timer@{companion['name']}" if schedule else f"units/{prefix}-companion@{companion['name']}"
         for kind in ("service", "timer") if schedule else ("service",):

@@ -24,7 +24,7 @@ class Image(Section):
     def name(self) -> str:
         """The image's name on the controller and on hosts. The tag is a digest of the registry's name, or of the build's inputs."""
         application, settings = self.model.celery_app, self.settings
-        if settings.flag("site_keep_release"):
+        if application.keeps_release:
             return application.running_value("image")
         if pulled := settings.text("celery_app_image"):
             return f"localhost/{application.name}:{digest(pulled)[:12]}"

@@ -15,7 +15,6 @@ from ..values.addresses import endpoint, local_address
 from .inputs import Settings, as_number
 from .network import Flow
 from .section import Section, as_data, derived
-from .topology import runs_companion
 
 #: The files of module_utils that the timer imports, besides the package `health`.
 LIBRARY = (
@@ -62,9 +61,9 @@ class HostChecks(Section):
         settings, application = self.settings, self.model.celery_app
         ends = [f"worker@{worker['name']}.service" for worker in settings.items("celery_worker_list") if self._has("celery_worker")]
         ends += ["beat.service"] if self._has("celery_beat") else []
-        for one in settings.items("celery_app_companions"):
-            if runs_companion(one, [settings.host, *settings.items("group_names")], application.hosts[0]):
-                ends.append(f"timer@{one['name']}.timer" if one.get("schedule") else f"companion@{one['name']}.service")
+        ends += [
+            f"timer@{one['name']}.timer" if one.get("schedule") else f"companion@{one['name']}.service" for one in application.companions
+        ]
         return [f"{application.units}-{end}" for end in ends]
 
     @derived
@@ -178,7 +177,7 @@ class HostChecks(Section):
     def _watch(self, name: str) -> dict[str, Any]:
         settings, site = self.settings, self.model.site
         inventory, own = site.inventory, site.hosts_by_application[name]
-        workers, beats = ([host for host in settings.group(group) if host in own] for group in ("celery_worker", "celery_beat"))
+        workers, beats = ([host for host in own if host in settings.group(group)] for group in ("celery_worker", "celery_beat"))
 
         def reporters(hosts: list[str]) -> list[tuple[str, list[str]]]:
             return [(inventory.machine_of(host), inventory.worker_names({host} & {*workers})) for host in hosts[:REPORTERS]]

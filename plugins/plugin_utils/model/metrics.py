@@ -247,11 +247,11 @@ class Prometheus(Section):
 
     @derived
     def worker_hosts(self) -> list[str]:
-        return unique(map(self.model.site.inventory.machine_of, self.settings.group("celery_worker")))
+        return unique(map(self.model.site.inventory.machine_of, sorted(self.settings.group("celery_worker"))))
 
     @derived
     def beat_hosts(self) -> list[str]:
-        return self.settings.group("celery_beat")
+        return sorted(self.settings.group("celery_beat"))
 
     @derived
     def vhosts(self) -> list[str]:
@@ -273,7 +273,7 @@ class Prometheus(Section):
     def time_limits(self) -> dict[int, list[str]]:
         """The queues by the longest time in seconds that their tasks may run."""
         soft, hard = map(self.model.celery_monitor.setting_by_application, ("celery_app_soft_time_limit", "celery_app_time_limit"))
-        workers = [dict(worker) for worker in self.model.site.inventory.workers(self.settings.group("celery_worker"))]
+        workers = [dict(worker) for worker in self.model.site.inventory.workers(sorted(self.settings.group("celery_worker")))]
         default = max(as_number(time_limit(soft[name], hard[name])) for name in hard)
         return queues_by_time_limit(workers, default, self.settings.value("prometheus_longest_task"))
 

@@ -73,6 +73,15 @@ class Firewall(Section):
     @derived
     def brokers(self) -> list[dict[str, object]]:
         """The brokers' ports that this host needs on the other hosts of the play."""
+        return self._brokers_on(self.settings.play_hosts)
+
+    @derived
+    def excluded_brokers(self) -> list[dict[str, object]]:
+        """The brokers' ports that a new host needs on the hosts that --limit excludes."""
+        site = self.model.site
+        return self._brokers_on(site.excluded_hosts) if site.excluded_hosts and site.is_new else []
+
+    def _brokers_on(self, hosts: Sequence[str]) -> list[dict[str, object]]:
         settings, site, found = self.settings, self.model.site, list[dict[str, object]]()
         clients = [role for role in ("celery_app", "celery_producer", "celery_monitor") if role in site.roles]
         urls = " ".join(settings.text(f"{role}_{kind}", default="") for role in clients for kind in ("broker_url", "result_backend"))
@@ -82,6 +91,6 @@ class Firewall(Section):
             for host, address in zip(settings.group(group), site.inventory.addresses(group, variable), strict=True):
                 ports = [settings.of_host(host, f"{group}_port") or settings.port(f"{group}_port")] * (group in used)
                 ports += [self.model.rabbitmq.distribution_port] if group == "rabbitmq" and group in site.roles else []
-                if host != settings.host and host in settings.play_hosts:
+                if host != settings.host and host in hosts:
                     found += [{"host": host, "address": address, "port": int(port)} for port in ports]
         return found

@@ -293,7 +293,7 @@ class Redis(Section):
             "server": replace(self.server, port=self.settings.number("redis_port")),
             "files": [self.included_base, self.config],
             "reserve_mb": self.settings.number("redis_disk_reserve_mb"),
-            "sentinels": self.settings.items("redis_sentinel_endpoints"),
+            "sentinels": sorted(self.settings.items("redis_sentinel_endpoints")),
             "master_name": self.settings.text("redis_sentinel_master"),
         }
 

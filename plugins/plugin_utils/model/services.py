@@ -42,8 +42,8 @@ class CeleryWorker(Section):
     @derived
     def hosts(self) -> list[str]:
         """The hosts with workers of this application."""
-        hosts = set(self.model.celery_app.hosts)
-        return [host for host in self.settings.group("celery_worker") if host in hosts]
+        workers = set(self.settings.group("celery_worker"))
+        return [host for host in self.model.celery_app.hosts if host in workers]
 
     @derived
     def names(self) -> list[str]:
@@ -104,7 +104,7 @@ class CeleryBeat(Section):
     @derived
     def hosts(self) -> list[str]:
         """The hosts with a beat of this application."""
-        return [host for host in self.settings.group("celery_beat") if host in self.model.celery_app.hosts]
+        return [host for host in self.model.celery_app.hosts if host in self.settings.group("celery_beat")]
 
     @derived
     def shares_lock(self) -> bool:

@@ -96,7 +96,31 @@ class Site(Section):
     def reads_source(self) -> bool:
         """Whether the run needs the application's source. An unknown tag may be on a user's import of the whole site."""
         tags = self.settings.items("ansible_run_tags", default=["all"])
-        return not self.settings.flag("site_keep_release") and not all(map(SERVICE_TAGS.match, tags))
+        return not all(map(SERVICE_TAGS.match, tags)) and not self.model.celery_app.keeps_release
+
+    @derived
+    def is_new(self) -> bool:
+        """Whether this host joins the deployment or its application. A machine from a disk image has another host's names."""
+        has_name = self.settings.host in self.settings.items("__site_identity", "record", "names", default=[])
+        return not has_name or ("celery_app" in self.roles and not self.model.celery_app.running)
+
+    @derived
+    def excluded_hosts(self) -> list[str]:
+        """The hosts that --limit excludes."""
+        selected = set(self.settings.items("ansible_play_hosts_all"))
+        return [host for host in self.assigned_hosts if host not in selected] if self.settings.is_defined("ansible_limit") else []
+
+    @derived
+    def limit_for_new_hosts(self) -> str:
+        """The run's hosts with the brokers, the monitoring hosts, and for --keep-release another host of this application."""
+        needed = {
+            *self.settings.items("ansible_play_hosts_all"),
+            *self.inventory.members(("redis", "redis_sentinel", "rabbitmq", "monitoring")),
+        }
+        application = self.model.celery_app
+        if "celery_app" in self.roles and application.joins and not application.fleet_releases:
+            needed.update([host for host in application.hosts if host in self.excluded_hosts][:1])
+        return ",".join(sorted(needed))
 
     # Machines
 

@@ -36,14 +36,13 @@ class Inventory:
         return list(dict.fromkeys(host for group in groups for host in self.group(group)))
 
     def assigned_hosts(self) -> list[str]:
-        """Return the hosts that are in any group of the deployment, in the order of the inventory."""
-        members = set(self.members(ALL_GROUPS))
-        return [host for host in self.group("all") if host in members]
+        """Return the hosts that are in any group of the deployment, sorted."""
+        return sorted(self.members(ALL_GROUPS))
 
     def machines(self, groups: Iterable[str]) -> list[str]:
-        """Return the hosts of several groups, without aliases."""
+        """Return the hosts of several groups, without aliases and sorted."""
         aliases = set(self.group(ALIASES))
-        return [host for host in self.members(groups) if host not in aliases]
+        return sorted(host for host in self.members(groups) if host not in aliases)
 
     def address(self, host: str) -> tuple[str, str]:
         """Return the address and the port that Ansible connects to."""
@@ -79,12 +78,13 @@ class Inventory:
         return [self.setting(host, variable) or default for host in self.group(group)]
 
     def by_application(self, hosts: Iterable[str]) -> dict[str, list[str]]:
-        """Return the hosts by the name of their application."""
+        """Return the hosts by the name of their application. The applications keep their order. Their hosts are sorted, workers first."""
         found: dict[str, list[str]] = {}
         for host in hosts:
             if application := self.setting(host, "celery_app_name"):
                 found.setdefault(str(application), []).append(host)
-        return found
+        workers = set(self.group("celery_worker"))
+        return {name: sorted(own, key=lambda host: (host not in workers, host)) for name, own in found.items()}
 
     def workers(self, hosts: Iterable[str]) -> list[Mapping[str, Any]]:
         """Return the entries of `celery_worker_list` on these hosts."""
@@ -114,7 +114,12 @@ def longest_beat_interval(beats: Iterable[Mapping[str, Any]], scheduler: str, in
     return max(map(int, sleeps), default=0)
 
 
-def runs_companion(companion: Mapping[str, Any], names: Sequence[str], first_host: str) -> bool:
-    """Return whether the host with these names and groups runs a companion. By default, only the first host runs a scheduled one."""
-    hosts = companion.get("hosts") or (first_host if companion.get("schedule") else names)
+def runs_companion(companion: Mapping[str, Any], names: Sequence[str]) -> bool:
+    """Return whether the host with these names and groups may run a companion."""
+    hosts = companion.get("hosts") or names
     return not set(names).isdisjoint([hosts] if isinstance(hosts, str) else hosts)
+
+
+def is_placed_once(companion: Mapping[str, Any]) -> bool:
+    """Return whether a companion runs on one host that the deploy chooses."""
+    return bool(companion.get("schedule") and not companion.get("hosts"))

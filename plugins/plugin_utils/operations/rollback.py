@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
+from ..commands import command
 from .options import RefusedError
 from .releases import Release, release_table
 
@@ -18,15 +19,50 @@ def select(options: Mapping[str, Any], *, applications: Sequence[str]) -> dict[s
     return {"application": options["application"] or applications[0]}
 
 
-def plan(options: Mapping[str, Any], *, application: str, listings: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
-    """Return the result of `decide`, or refuse if there is no target."""
-    decided = decide(listings, options["to"])
+def plan(
+    options: Mapping[str, Any], *, application: str, listings: Mapping[str, Mapping[str, Any]], duties: Mapping[str, Mapping[str, Any]]
+) -> dict[str, Any]:
+    """Return the result of `decide` for the hosts that have the target, or refuse if there is none.
+
+    Of the other hosts, `drain` lists those that must stop, and `left` gives the reason for each that keeps running. `duties` has the
+    model's attribute of that name.
+    """
+    listings = {host: listing for host, listing in listings.items() if listing["deployed"]} or listings
+    drained = {host for host, listing in listings.items() if listing["drained"]}
+    serving = [release["id"] for host in listings.keys() - drained if (release := _current(listings[host]["releases"]))]
+    # An earlier rollback has drained these hosts. They must not keep the others from going further back.
+    behind = {host for host in drained if serving and not any(_find(listings[host]["releases"], one, True) for one in serving)}
+    deciding = {host: listing for host, listing in listings.items() if host not in behind}
+    decided = decide(deciding, options["to"])
     if not decided["releases"]:
         raise RefusedError(
             f"There is no previous release of {application} that is known to have worked. Nothing was changed.\n"
-            f"To run another release, name it with rollback_to (--to).\n{release_table(next(iter(listings.values()))['releases'])}"
+            f"To run another release, name it with rollback_to (--to).\n{release_table(next(iter(deciding.values()))['releases'])}"
         )
-    return decided
+    found = {host: target for host, name in decided["releases"].items() if (target := _find(listings[host]["releases"], name, True))}
+    if not found or decided["direction"] != "back":
+        # The hosts that lack the target refuse it, and list their releases.
+        return decided | {"drain": [], "left": {}}
+    wanted = next(iter(found.values()))["id"]
+    found |= {host: target for host in behind if (target := _find(listings[host]["releases"], wanted, True))}
+    lacking = listings.keys() - found.keys()
+    left = _needed(sorted(lacking - drained), sorted(found.keys() - drained), duties)
+    releases = {host: target["name"] for host, target in found.items()}
+    return decided | {"releases": releases, "drain": sorted(lacking - left.keys()), "left": left}
+
+
+def _needed(hosts: Sequence[str], staying: Sequence[str], duties: Mapping[str, Mapping[str, Any]]) -> dict[str, str]:
+    """Return the reason for each of the `hosts` that must not be drained."""
+    reasons: dict[str, str] = {}
+    for host in hosts:
+        others = [duties[other] for other in (*staying, *reasons)]
+        if alone := sorted({*duties[host]["queues"]} - {queue for other in others for queue in other["queues"]}):
+            reasons[host] = f"it is the last worker of {', '.join(alone)}"
+        elif duties[host]["beat"] and not any(other["beat"] for other in others):
+            reasons[host] = "it is the last beat"
+        elif duties[host]["is_shared"]:
+            reasons[host] = "a drain would also stop the machine's other applications"
+    return reasons
 
 
 def report(
@@ -39,7 +75,7 @@ def report(
     rollback_commands: int,
     deploy_commands: int,
 ) -> dict[str, str]:
-    """Return the `text` that names the active release. `result` comes from `celery_releases`, and the commands are counts."""
+    """Return the `text`, and the hosts that are a `problem`. `result` comes from `celery_releases`, and the commands are counts."""
     chosen = result["chosen"]
     lines = [
         f"{application} {'would run' if check else 'runs'} {chosen['name']}, built {chosen['built']} UTC from {chosen['source']}. "
@@ -54,7 +90,16 @@ def report(
             "This is a step forward, so neither rollback nor deploy commands were run. "
             "If the release needs its deploy commands, run them with celery-exec."
         )
-    return {"text": "\n".join(lines)}
+    join = command("deploy --keep-release")
+    if hosts := ",".join(plan["drain"]):
+        lines.append(f"These hosts lack that release, and {'would be' if check else 'are'} drained: {hosts}.")
+        lines.append(f"To let them rejoin, run: {join} && {command('undrain')} {hosts}")
+    problems = [
+        f"{host} lacks that release, and {'would keep' if check else 'keeps'} running the newer one, because {reason}. "
+        f"To switch it, with a pause, run: {command('drain')} {host} && {join} && {command('undrain')} {host}"
+        for host, reason in plan["left"].items()
+    ]
+    return {"text": "\n".join([*lines, *problems]), "problem": "" if check else ", ".join(plan["left"])}
 
 
 def _deployed(release: Release) -> str:
@@ -80,8 +125,8 @@ def default_target(kept: Sequence[Sequence[Release]]) -> str:
     everywhere = [release for releases in kept for release in releases]
     # A build can fail for reasons of one host, which say nothing about the release.
     harmless = (None, "", "unknown", "failed to build")
-    rejected = {one["name"] for one in everywhere if one.get("outcome") not in harmless and not one["steps_back"]}
-    stacks = [[release for release in releases if release.get("steps_back") and release["name"] not in rejected] for releases in kept]
+    rejected = {one["id"] for one in everywhere if one.get("outcome") not in harmless and not one["steps_back"]}
+    stacks = [[release for release in releases if release.get("steps_back") and release["id"] not in rejected] for releases in kept]
     tops = [min(stack, key=lambda release: release["steps_back"]) for stack in stacks if stack]
     return str(max(tops, key=_deployed)["id"]) if tops else PREVIOUS
 

@@ -14,6 +14,7 @@ from ...module_utils.health.findings import Finding, distinct, failed
 from ...module_utils.health.units import PATTERNS
 from ..commands import command
 from ..model.section import as_data
+from ..model.topology import is_placed_once
 from ..queues import queue_list
 from ..reports.backups import backup_health
 from ..reports.stored_data import unread_data, unread_surveys
@@ -58,7 +59,7 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
         deploys = history.deploy_times(fleet, host, now) if '"last_success"' in (result.get("stdout") or "") else []
         rows, found = replace(expectations.application(name), deploys=deploys).check(result, now)
         queues += rows
-        findings += found
+        findings += [*found, *_misplaced_companions(fleet, name, answers)]
         if rows and _lacks_tasks(fleet, host, parse_answer(result["stdout"])):
             text = f"{name} has no tasks, so its workers store each task as a dead letter. Make the application import its task modules"
             findings.append(Finding("CeleryTasksMissing", "", text, name))
@@ -157,6 +158,17 @@ def _lacks_tasks(fleet: Fleet, host: str, answer: Mapping[str, Any]) -> bool:
         return False
     tasks = fleet.call([host], lambda _: _module("registered_tasks", application=application))[host].get("tasks")
     return tasks is not None and all(name.startswith("celery_platform.") for name in tasks)
+
+
+def _misplaced_companions(fleet: Fleet, name: str, answers: Answers) -> Iterator[Finding]:
+    """Yield a finding for each scheduled companion that should run on one of several hosts, and runs on none or on more."""
+    hosts = [host for host in map(fleet.host, fleet.members(*APPLICATION_GROUPS)) if host.application == name]
+    for companion in filter(is_placed_once, hosts[0].settings.items("celery_app_companions") if len(hosts) > 1 else ()):
+        timer = f"celery-{name}-timer@{companion['name']}.timer"
+        revisions = {host.name: answers.get(host.model.site.machine, {}).get("revisions", {}).get("applications") for host in hosts}
+        places = sorted(host for host, found in revisions.items() if found and timer in found.get(name, {}).get("timers", ()))
+        if len(places) > 1 or (not places and None not in revisions.values()):
+            yield Finding("ServiceMissing", "", f"{timer} should be on one host, but is on {', '.join(places) or 'none'}", timer)
 
 
 def _old_broker(host: Host, answers: Answers) -> Call:

@@ -6,6 +6,7 @@ probes:
       packages: "{{ __celery_app.packages }}"
       paths:
         - /etc/celery
+        - /etc/celery/drained.prom
         - "{{ celery_app_home }}/releases"
         - "{{ celery_app_home }}/releases/*/.complete"
         - "{{ celery_app_home }}/py3*/.complete"
@@ -34,6 +35,12 @@ warnings:
     text: >-
       celery_app_after lists units that are not installed on {{ inventory_hostname }}, and that are ignored there:
       {{ __probe.missing_units | join(', ') }}.
+  - that: check_settings_without_hosts | default(false) or __celery_app.unplaced_companions | length == 0
+    text: >-
+      No host of this run has the scheduled companions {{ __celery_app.unplaced_companions | join(', ') }}. If they are new, only a run
+      that reaches all hosts of {{ celery_app_name }} installs them.
+  - that: not __site.excluded_hosts | intersect(groups['monitoring'] | default([])) or not __site.is_new
+    text: "{{ inventory_hostname }} is new, and is not monitored until a deploy includes the monitoring hosts."
   - that: __celery_app.shell_syntax | length == 0
     text: >-
       Deploy and rollback commands do not run in a shell, so the following is passed as literal text:
@@ -41,11 +48,27 @@ warnings:
 rules:
   - variable: "{{ inventory_hostname }}"
     that: >-
-      not site_keep_release or check_settings_without_hosts | default(false)
+      not __celery_app.keeps_release or check_settings_without_hosts | default(false)
       or __celery_app.running.release | default('') | dirname == celery_app_home | normpath ~ '/releases'
     problem: runs no release of {{ celery_app_name }} in {{ celery_app_home }} that this run could keep
     file: none, the release is on the host
-    allowed: a deployed host. Run `celery-stack deploy` without --keep-release first
+    allowed: a deployed host. Run `celery-stack deploy` first
+  - variable: "{{ inventory_hostname }}"
+    that: not __celery_app.joins or __celery_app.fleet_releases | length > 0
+    problem: runs no release of {{ celery_app_name }} that this run could keep, and neither does another host of this run
+    file: none, the release is on the hosts
+    allowed: >-
+      a run that includes a host with the release.
+      {{ 'Repeat the command with --limit ' ~ __site.limit_for_new_hosts if __celery_app.hosts | intersect(__site.excluded_hosts)
+      else 'Run `celery-stack deploy` without --keep-release first' }}
+  - variable: "{{ inventory_hostname }}"
+    that: not __celery_app.joins or __celery_app.fleet_releases | length < 2
+    problem: >-
+      is new, and the other hosts run different releases of {{ celery_app_name }}:
+      {{ __celery_app.fleet_releases | map(attribute='id') | zip(__celery_app.fleet_releases | map(attribute='hosts'))
+      | map('join', ' on ') | join('; ') }}
+    file: none, the release is on the hosts
+    allowed: one release. Complete the deploy or the rollback first
   - variable: celery_app_runtime
     that: not site_keep_release or not __celery_app.running.release | default('')
       or (__celery_app.running.image != '') == __celery_app.in_container

@@ -8,7 +8,7 @@
     application: "{{ celery_app_name }}"
     release: "{{ __celery_app.next }}/release"
     user: "{{ celery_app_user }}"
-  when: celery_app_build_commands | length > 0 and (__celery_app_rollback is defined or not site_keep_release)
+  when: celery_app_build_commands | length > 0 and (__celery_app_rollback is defined or not __celery_app.keeps_release)
 
 # All hosts, before any of them is switched: what does not start must not become current anywhere.
 - name: Check that the application starts with its settings
@@ -26,6 +26,5 @@
     keep_release: "{{ site_keep_release }}"
     state: checked
   vars:
-    __companions: "{{ celery_app_companions
-      | celery_platform.stack._companion_units(__celery_app.units, [inventory_hostname] + group_names, __celery_app.hosts | first) }}"
+    __companions: "{{ __celery_app.companions | celery_platform.stack._companion_units(__celery_app.units) }}"
   register: __celery_app_checked

@@ -4,6 +4,5 @@
     files: "{{ __units | selectattr('path', 'search', '[.]service$') | map('combine', {'template': 'companion.service.j2'})
       + __units | selectattr('path', 'search', '[.]timer$') | map('combine', {'template': 'companion.timer.j2'}) }}"
   vars:
-    __units: "{{ celery_app_companions | celery_platform.stack._companion_units(__celery_app.units, [inventory_hostname] + group_names,
-      __celery_app.hosts | first, __celery_app.next) }}"
+    __units: "{{ __celery_app.companions | celery_platform.stack._companion_units(__celery_app.units, __celery_app.next) }}"
   when: celery_app_companions | length > 0 and __units | length > 0

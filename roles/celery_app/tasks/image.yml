@@ -9,9 +9,9 @@
   when:
     - not celery_app_image
     - not ansible_check_mode
-    - inventory_hostname == __celery_app.first_host
-    - __celery_app.hosts | select('in', ansible_play_hosts) | map('extract', hostvars) | map(attribute='__celery_app_image_found.paths')
-      | select('equalto', []) | length > 0
+    - inventory_hostname == __celery_app.builder
+    - __celery_app.hosts | select('in', ansible_play_hosts) | map('extract', hostvars)
+      | map(attribute='__celery_app_image_found.paths', default=['kept']) | select('equalto', []) | length > 0
   delegate_to: localhost
   become: false
   vars:

@@ -23,7 +23,7 @@
     apply:
       tags: [always]
   when:
-    - not site_keep_release
+    - not __celery_app.keeps_release
     - __celery_app.packed is not defined
     - not celery_app_image
   tags: [celery_app, celery_app_release]
@@ -43,7 +43,7 @@
         apply:
           tags: [celery_app_release]
       when:
-        - not site_keep_release
+        - not __celery_app.keeps_release
         - __celery_app.in_container or __celery_app.release_directory ~ '/.complete' not in __fresh_probe.paths | default([])
       tags: [celery_app_release]
 

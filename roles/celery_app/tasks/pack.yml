@@ -4,6 +4,7 @@
     source: "{{ __celery_app_source }}"
     repository: "{{ __celery_app.git.repository }}"
     version: "{{ __celery_app.git.version }}"
+    commit: "{{ __celery_app.fleet_releases[0].commit if __celery_app.joins and __celery_app.fleet_releases else omit }}"
     subdirectory: "{{ __celery_app.subdirectory }}"
     requirements: "{{ __celery_app_requirements }}"
     package: "{{ celery_app_source | celery_platform.stack._packaged_source(__pins, __interpreters) if __is_package else omit }}"
@@ -40,8 +41,24 @@
     __interpreters: "{{ image_python_base if __celery_app.in_image
       else 'python:' ~ celery_app_python if __celery_app.python_directory else __celery_app.host_pythons }}"
   when:
-    - inventory_hostname == __celery_app.first_host
+    - inventory_hostname == __celery_app.builder
     - not celery_app_image
+
+- name: Check that a new host gets the release of the other hosts
+  ansible.builtin.fail:
+    msg: |-
+      {{ inventory_hostname }} cannot get the release {{ __kept.id }} of {{ celery_app_name }}, which runs on {{ __kept.hosts }}.
+      {% if __kept.commit is search('-dirty') %}
+      It was built with uncommitted changes, and the source has changed since.
+      {% elif __kept.commit %}
+      Its commit {{ __kept.commit }} now gives another release, because the build settings or the version of Celery Platform have changed.
+      {% else %}
+      It was not built from a Git commit, and the source, the build settings or the version of Celery Platform have changed since.
+      {% endif %}
+      Nothing was changed. Deploy a commit to all hosts, without --keep-release, or add --limit '!{{ inventory_hostname }}'.
+  vars:
+    __kept: "{{ __celery_app.fleet_releases[0] }}"
+  when: __celery_app.joins and __celery_app.fleet_releases and not __celery_app.is_fleet_release
 
 - name: Check that all requirements are pinned
   ansible.builtin.assert:
@@ -55,7 +72,7 @@
           {{- ' --python-version ' ~ __celery_app.python_version if __celery_app.python_version else '' }}
     quiet: true
   when:
-    - inventory_hostname == __celery_app.first_host
+    - inventory_hostname == __celery_app.builder
     - not celery_app_image
 
 - name: Check the Python version that the application requires

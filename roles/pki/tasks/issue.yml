@@ -10,7 +10,8 @@
     type: ECC
     curve: secp256r1
     format: pkcs8
-    force: "{{ pki_replace }}"
+    # A machine from a disk image has the key of the host that the certificate names.
+    force: "{{ pki_replace | bool or __pki_names_another_host }}"
     owner: root
     group: "{{ __pki_one.group }}"
     mode: "0640"

@@ -18,6 +18,8 @@ __pki_not_after: "{{ [__pki_ca.not_after, '%Y%m%d%H%M%SZ' | strftime(now().times
 # alone is no reason for new ones.
 __pki_certificates_are_due: "{{ __pki.found | celery_platform.stack.certificates_are_due(pki_renew_days | int)
   or (__pki_host_differences + __pki_client_differences) | length > 0 }}"
+__pki_names_another_host: "{{ __pki_one.present.content | default('', true) != '' and 'subject_ordered' in __pki_one.present.content
+  | community.crypto.x509_certificate_info | celery_platform.stack.certificate_differences(__pki_one.profile) }}"
 __pki_host_differences: "{{ __pki_present.content | community.crypto.x509_certificate_info
   | celery_platform.stack.certificate_differences(__pki.host.profile) }}"
 __pki_client_differences: "{{ __pki_present.client.content | community.crypto.x509_certificate_info

@@ -39,9 +39,15 @@ class Base(Client):
 
     @derived
     def first_host(self) -> str:
-        """The first host that this run reaches, which does the work that is needed only once."""
+        """The host that does the work that is needed only once: the first that this run reaches, if possible not a new host."""
         reached = set(self.settings.play_hosts)
-        return next((host for host in self.hosts if host in reached), "")
+        hosts = [host for host in self.hosts if host in reached]
+        rolled_back = self.settings.mapping("__rollback_plan", "releases", default={})
+        return next((host for host in hosts if host in rolled_back or self._running_on(host)), next(iter(hosts), ""))
+
+    def _running_on(self, host: str) -> dict[str, Any]:
+        """Return the revision that the preflight has found on a host; empty if there is none."""
+        return self.model.probe.optional.of(host).applications.get(self.name, {})
 
     @derived
     def service_roles(self) -> list[str]:

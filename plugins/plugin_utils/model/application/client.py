@@ -17,11 +17,11 @@ from ..certificate_needs import address_on_host
 from ..connections import CONNECTION_ORIGINS, Connection, Server, broker_aliases
 from ..inputs import UndefinedError, unique
 from ..section import derived
-from .base import Base
+from .fleet import Fleet
 
 
 @dataclass(frozen=True)
-class Connections(Base):
+class Connections(Fleet):
     """Servers, URLs and credentials."""
 
     ORIGINS: ClassVar[Mapping[str, Mapping[str, str]]] = {
@@ -52,7 +52,7 @@ class Connections(Base):
         return (endpoint(address_on_host(self.settings, broker), self.settings.port(f"{broker}_port")),)
 
     def _redis(self, database: str) -> Server:
-        sentinels, tls = tuple(self.settings.items("redis_sentinel_endpoints")), self.settings.flag("redis_tls")
+        sentinels, tls = tuple(sorted(self.settings.items("redis_sentinel_endpoints"))), self.settings.flag("redis_tls")
         endpoints = sentinels or self._local_endpoints("redis") or tuple(self.settings.items("redis_endpoints"))
         return Server("sentinel" if sentinels else "rediss" if tls else "redis", endpoints, database, tls)
 
@@ -67,7 +67,7 @@ class Connections(Base):
     @derived
     def rabbitmq_broker(self) -> Server:
         """Each host starts with another node, which spreads the clients. The vhost has the application's name."""
-        endpoints = list(self._local_endpoints("rabbitmq") or self.settings.items("rabbitmq_endpoints"))
+        endpoints = sorted(self._local_endpoints("rabbitmq") or self.settings.items("rabbitmq_endpoints"))
         random.Random(self.settings.host).shuffle(endpoints)  # noqa: S311
         tls = self.settings.flag("rabbitmq_tls")
         return Server("amqps" if tls else "amqp", tuple(endpoints), self.name if endpoints else "", tls)

@@ -32,7 +32,7 @@ class Commands(Connections):
         command = [*self.round_trip, "--answer"]
         if self.is_rollback or settings.switch("site_keep_release") or settings.text("celery_app_deploy_broken_tasks") == "ignore":
             return command
-        peers = self.model.site.inventory.worker_names(host for host in settings.group("celery_worker") if host in self.hosts)
+        peers = self.model.site.inventory.worker_names(self.model.celery_worker.hosts)
         watch = settings.number("celery_app_deploy_watch")
         return [*command, *(f"--compare={name}" for name in peers), *([f"--watch={watch}"] if watch else [])]
 

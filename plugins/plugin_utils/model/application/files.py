@@ -10,7 +10,6 @@ from ...values.containers import volume_options
 from ...values.workers import release_search_path
 from ..inputs import unique
 from ..section import derived
-from ..topology import runs_companion
 from .client import Connections
 
 
@@ -28,10 +27,8 @@ class Files(Connections):
         """This host's services without the prefix of their units: `worker@NAME`, `beat`, `companion@NAME` and `timer@NAME`."""
         settings = self.settings
         workers = settings.items("celery_worker_list") if settings.in_group("celery_worker") else []
-        places = [settings.host, *settings.items("group_names")]
-        companions = [one for one in settings.items("celery_app_companions") if runs_companion(one, places, next(iter(self.hosts), ""))]
         names = [f"worker@{worker['name']}" for worker in workers] + ["beat"] * settings.in_group("celery_beat")
-        return names + [f"{'timer' if one.get('schedule') else 'companion'}@{one['name']}" for one in companions]
+        return names + [f"{'timer' if one.get('schedule') else 'companion'}@{one['name']}" for one in self.possible_companions]
 
     @derived
     def unit_type(self) -> str:

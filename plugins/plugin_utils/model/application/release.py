@@ -7,10 +7,11 @@ import re
 from dataclasses import dataclass
 from typing import Any
 
+from ....module_utils.releases.release_history import release_id
 from ...values.sources import Source, application_source
 from ..inputs import UndefinedError, unique
 from ..section import derived
-from .base import Base
+from .fleet import Fleet
 
 
 def digest(text: str) -> str:
@@ -19,7 +20,7 @@ def digest(text: str) -> str:
 
 
 @dataclass(frozen=True)
-class Release(Base):
+class Release(Fleet):
     """The source, the release that is built from it, and the release that is running."""
 
     @derived
@@ -102,8 +103,13 @@ class Release(Base):
         return f"{self.packed['id']}-{self.python_directory.rpartition('/')[2] or suffix}"
 
     @derived
+    def is_fleet_release(self) -> bool:
+        """Whether the release that this run builds is the release that the other hosts run."""
+        return [release_id(self.release)] == [release["id"] for release in self.fleet_releases]
+
+    @derived
     def release_directory(self) -> str:
-        return self.running_value("release") if self.settings.flag("site_keep_release") else f"{self._home()}/releases/{self.release}"
+        return self.running_value("release") if self.keeps_release else f"{self._home()}/releases/{self.release}"
 
     @derived
     def running(self) -> dict[str, Any]:

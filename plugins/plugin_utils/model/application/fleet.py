@@ -1,0 +1,111 @@
+"""What a host derives from the application's other hosts: the release with which it joins them, and its scheduled companions."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import dataclass
+from typing import Any
+
+from ....module_utils.host.systemd_units import DRAINED
+from ....module_utils.releases.release_history import release_id
+from ...queues import queue_list
+from ..section import derived
+from ..topology import is_placed_once, runs_companion
+from .base import Base
+
+
+@dataclass(frozen=True)
+class Fleet(Base):
+    """The preflight's results of all hosts. A host that the run has not reached has none."""
+
+    def _is_drained(self, host: str) -> bool:
+        return DRAINED in self.model.probe.optional.of(host).paths
+
+    def _release_of(self, host: str) -> str:
+        return release_id(os.path.basename(self._running_on(host).get("release", "")))
+
+    @derived
+    def unseen_hosts(self) -> list[str]:
+        """The hosts that are unreachable or outside the run."""
+        return [host for host in self.hosts if not self.model.probe.optional.of(host).roles]
+
+    # Releases
+
+    @derived
+    def fleet_releases(self) -> list[dict[str, str]]:
+        """The `id`, the `commit` and the `hosts` of each release that runs. Drained hosts count only if no other host can have one."""
+        deployed = [host for host in self.hosts if self._release_of(host)]
+        serving = [host for host in deployed if not self._is_drained(host)] or ([] if self.unseen_hosts else deployed)
+        found = []
+        for release in sorted({*map(self._release_of, serving)}):
+            hosts = [host for host in serving if self._release_of(host) == release]
+            commits = (commit for host in hosts if (commit := self._running_on(host).get("commit")))
+            found.append({"id": release, "commit": next(commits, ""), "hosts": ", ".join(hosts)})
+        return found
+
+    def _joins(self, host: str) -> bool:
+        settings = self.settings
+        # Operations such as `rotate` set __site_reconfigures, because they must install no release.
+        if not settings.switch("site_keep_release") or settings.is_defined("__site_reconfigures") or host in self.unseen_hosts:
+            return False
+        if release := self._release_of(host):
+            return self._is_drained(host) and len(self.fleet_releases) == 1 and release != self.fleet_releases[0]["id"]
+        return not self.model.probe.optional.of(host).legacy
+
+    @derived
+    def joins(self) -> bool:
+        """Whether a deploy with --keep-release builds the fleet's release here, because this host is new, or is drained and lacks it."""
+        return self._joins(self.settings.host)
+
+    @derived
+    def keeps_release(self) -> bool:
+        return self.settings.switch("site_keep_release") and not self.joins
+
+    @derived
+    def builder(self) -> str:
+        """The host that packs the release on the controller."""
+        if not self.settings.switch("site_keep_release"):
+            return self.first_host
+        return next((host for host in self.hosts if host in self.settings.play_hosts and self._joins(host)), "")
+
+    @derived
+    def duties(self) -> dict[str, Any]:
+        """The `queues` of each host, whether it runs `beat`, and whether its machine `is_shared` with other applications."""
+        settings, site = self.settings, self.model.site
+        machines = site.inventory.machine_names(site.inventory.members(("celery_worker", "celery_beat")))
+        workers = {host: site.inventory.workers([host]) for host in self.hosts if host in settings.group("celery_worker")}
+        return {
+            host: {
+                "queues": [queue for worker in workers.get(host, ()) for queue in queue_list(worker["queues"])],
+                "beat": host in settings.group("celery_beat"),
+                "is_shared": len(machines.get(host, ())) > 1,
+            }
+            for host in self.hosts
+        }
+
+    # Companions
+
+    @derived
+    def possible_companions(self) -> list[dict[str, Any]]:
+        """The companions that this host may run."""
+        places = [self.settings.host, *self.settings.items("group_names")]
+        return [one for one in self.settings.items("celery_app_companions") if runs_companion(one, places)]
+
+    @derived
+    def companions(self) -> list[dict[str, Any]]:
+        """The companions that this host runs. A rollback moves none, so it keeps any that the host has."""
+        if self.is_rollback or len(self.hosts) < 2:
+            return self.possible_companions
+        return [one for one in self.possible_companions if not is_placed_once(one) or self._host_of(one["name"]) == self.settings.host]
+
+    @derived
+    def unplaced_companions(self) -> list[str]:
+        """The names of the scheduled companions that a host outside this run may have, or that no host has yet."""
+        return [one["name"] for one in self.possible_companions if is_placed_once(one) and not self._host_of(one["name"])]
+
+    def _host_of(self, companion: str) -> str:
+        """Return the host of a scheduled companion, which stays where it is. A machine from a drained host's image has a copy of it."""
+        hosts = [host for host in self.hosts if f"celery-{self.name}-timer@{companion}.timer" in self._running_on(host).get("timers", ())]
+        if not hosts and not self.unseen_hosts:
+            hosts = [host for host in self.hosts if host in self.settings.items("ansible_play_batch")]
+        return min(hosts, key=lambda host: (self._is_drained(host), not self._running_on(host)), default="")
