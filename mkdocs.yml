@@ -34,6 +34,7 @@ nav:
       - docs/how-to/managed-brokers.md
       - docs/how-to/other-languages.md
       - docs/how-to/operations.md
+      - docs/how-to/worker-hosts.md
       - docs/how-to/maintenance.md
       - docs/how-to/environments.md
       - docs/how-to/ci.md

@@ -27,10 +27,17 @@ FILES = [
 def test_scheduled_companion_has_a_service_and_a_timer():
     assert [unit["path"] for unit in companion_units(COMPANIONS, "celery-shop")] == [
         "units/celery-shop-companion@web.service",
-        "units/celery-shop-companion@import.service",
         "timers/celery-shop-timer@clean.service",
         "timers/celery-shop-timer@clean.timer",
+        "units/celery-shop-companion@import.service",
     ]
+
+
+def test_companions_run_on_their_hosts(tmp_path):
+    groups = {"redis": ["one"], "celery_worker": ["one", "two"], "celery_beat": ["two"]}
+    site = preflight.site(tmp_path, groups, celery_app_companions=COMPANIONS)
+    found = [site.value("__celery_app.possible_companions | map(attribute='name')", host) for host in ("one", "two")]
+    assert found == [["web", "clean"], ["web", "clean", "import"]]
 
 
 def test_valid_settings_reach_the_units(tmp_path):

@@ -36,5 +36,5 @@ def test_reordered_inventory_renders_the_same_files(tmp_path, broker):
         {key: text for key, text in json.loads(line.replace(str(folder), "")).items() if key.split()[1] == "file"}
         for folder, line in zip(folders, output.splitlines(), strict=True)
     )
-    assert any(key.endswith("/prometheus.yml") for key in listed)
+    assert any(key.endswith("/prometheus/celery-platform.yml") for key in listed)
     assert listed == reordered

@@ -107,8 +107,9 @@ class Site(Section):
     @derived
     def excluded_hosts(self) -> list[str]:
         """The hosts that --limit excludes."""
-        selected = set(self.settings.items("ansible_play_hosts_all"))
-        return [host for host in self.assigned_hosts if host not in selected] if self.settings.is_defined("ansible_limit") else []
+        if not self.settings.is_defined("ansible_limit"):
+            return []
+        return sorted({*self.assigned_hosts} - {*self.settings.items("ansible_play_hosts_all")})
 
     @derived
     def limit_for_new_hosts(self) -> str:

@@ -181,7 +181,7 @@ celery_app_config_files: []
 #   command: The command. Quotes group words; for variables, pipes and other shell syntax, use `sh -c '...'`. Required.
 #   schedule: A systemd calendar event, such as `hourly` or `*:0/15`. Without it, the command runs continuously.
 #   hosts: Hosts or groups that run the command, among the application's worker and beat hosts. By default, a continuous command runs on all
-#     of them, and a scheduled command on the first.
+#     of them, and a scheduled command on one of them, where it stays.
 celery_app_companions: []
 # Whether producers may inspect workers, which shows them the arguments of tasks, and revoke or terminate tasks. They can always ping
 # workers and list their queues, and can never consume tasks or shut a worker down. It has no effect with an external broker.

@@ -389,7 +389,7 @@ argument_specs:
           hosts:
             description: >-
               Hosts or groups that run the command, among the application's worker and beat hosts. By default, a continuous command runs on
-              all of them, and a scheduled command on the first.
+              all of them, and a scheduled command on one of them, where it stays.
             type: list
             elements: str
       celery_app_producer_control:

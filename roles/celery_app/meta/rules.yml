@@ -39,7 +39,7 @@ warnings:
     text: >-
       No host of this run has the scheduled companions {{ __celery_app.unplaced_companions | join(', ') }}. If they are new, only a run
       that reaches all hosts of {{ celery_app_name }} installs them.
-  - that: not __site.excluded_hosts | intersect(groups['monitoring'] | default([])) or not __site.is_new
+  - that: groups['monitoring'] | default([]) | select('in', __site.excluded_hosts) | length == 0 or not __site.is_new
     text: "{{ inventory_hostname }} is new, and is not monitored until a deploy includes the monitoring hosts."
   - that: __celery_app.shell_syntax | length == 0
     text: >-
@@ -59,7 +59,7 @@ rules:
     file: none, the release is on the hosts
     allowed: >-
       a run that includes a host with the release.
-      {{ 'Repeat the command with --limit ' ~ __site.limit_for_new_hosts if __celery_app.hosts | intersect(__site.excluded_hosts)
+      {{ 'Repeat the command with --limit ' ~ __site.limit_for_new_hosts if __celery_app.hosts | select('in', __site.excluded_hosts)
       else 'Run `celery-stack deploy` without --keep-release first' }}
   - variable: "{{ inventory_hostname }}"
     that: not __celery_app.joins or __celery_app.fleet_releases | length < 2

@@ -43,8 +43,8 @@ argument_specs:
         default: ""
       site_keep_release:
         description: >-
-          Whether hosts keep the release that they run (C(celery-stack deploy --keep-release)). Settings are deployed, but
-          C(celery_app_source) is not read and no deploy command runs.
+          Whether hosts keep the release that they run (C(celery-stack deploy --keep-release)). Settings are deployed, and
+          no deploy command runs. C(celery_app_source) is only read for a new host, which gets the release of the other hosts.
         type: bool
         default: false
       site_abandon_data:
