@@ -102,7 +102,14 @@ def test_the_runtimes_settings_are_what_make_docs_writes() -> None:
         assert written["BEGIN"] + table() + written["END"] in page.read_text()
 
 
-def test_the_page_of_all_settings_is_what_make_docs_writes() -> None:
+def test_every_declared_setting_is_read() -> None:
+    rows = re.findall(r"(?m)^\| `([\w.]+)` .*\| ([^|]*) \|$", (REPOSITORY / "docs/reference/settings.md").read_text())
+    assert [name for name, places in rows if not places] == []
+    assert "celery-platform.conf.j2" in dict(rows)["redis_maxmemory"]
+
+
+def test_the_page_of_all_settings_is_what_make_docs_writes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.syspath_prepend(REPOSITORY / "scripts")
     page = runpy.run_path(str(REPOSITORY / "scripts/all_settings.py"))["page"]()
 
     assert page == (REPOSITORY / "docs/reference/settings.md").read_text()
