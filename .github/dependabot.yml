@@ -8,7 +8,8 @@ updates:
       actions: {patterns: ["*"]}
 
   - package-ecosystem: pip
-    directories: [/, /bench, /runtime, /roles/celery_monitor/files/environment, /examples/*]
+    # Not examples/pretalx, whose pins a deploy generates.
+    directories: [/, /bench, /runtime, /roles/celery_monitor/files/environment, /examples/library, /examples/orders, /examples/web]
     schedule: {interval: monthly}
     # The runtime package's ranges stay wide, because applications pin their own versions.
     versioning-strategy: increase-if-necessary
@@ -24,3 +25,5 @@ updates:
       # The runtime package patches these, and names a file of constraints after Celery's version.
       - dependency-name: celery
       - dependency-name: kombu
+      # requirements.txt gives the reason for each of its two pins.
+      - dependency-name: cryptography

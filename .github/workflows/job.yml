@@ -9,7 +9,7 @@ on: # yamllint disable-line rule:truthy
 permissions: {contents: read}
 jobs:
   run:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     container:
       image: debian:13
       # The lab's hosts are containers with systemd, started by Podman as root. --init reaps the servers that tests kill.

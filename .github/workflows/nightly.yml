@@ -9,7 +9,7 @@ jobs:
   list:
     # A user's clone inherits this schedule.
     if: vars.EXTENDED_TESTS == 'true'
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 5
     outputs:
       suites: ${{ steps.suites.outputs.suites }}

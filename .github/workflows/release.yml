@@ -7,7 +7,7 @@ on: # yamllint disable-line rule:truthy
 permissions: {contents: read}
 jobs:
   release:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions: {contents: write}
     steps:
