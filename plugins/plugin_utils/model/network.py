@@ -79,7 +79,7 @@ class Firewall(Section):
     def excluded_brokers(self) -> list[dict[str, object]]:
         """The brokers' ports that a new host needs on the hosts that --limit excludes."""
         site = self.model.site
-        return self._brokers_on(site.excluded_hosts) if site.excluded_hosts and site.is_new else []
+        return self._brokers_on(site.excluded_hosts) if site.excluded_hosts and site.is_new and site.deploys_application else []
 
     def _brokers_on(self, hosts: Sequence[str]) -> list[dict[str, object]]:
         settings, site, found = self.settings, self.model.site, list[dict[str, object]]()

@@ -93,10 +93,14 @@ class Site(Section):
         return [group for group in dict.fromkeys(groups) if group not in ("all", "pki", *GROUPS)]
 
     @derived
+    def deploys_application(self) -> bool:
+        """Whether the run's tags select the application. An unknown tag may be on a user's import of the whole site."""
+        return not all(map(SERVICE_TAGS.match, self.settings.items("ansible_run_tags", default=["all"])))
+
+    @derived
     def reads_source(self) -> bool:
-        """Whether the run needs the application's source. An unknown tag may be on a user's import of the whole site."""
-        tags = self.settings.items("ansible_run_tags", default=["all"])
-        return not all(map(SERVICE_TAGS.match, tags)) and not self.model.celery_app.keeps_release
+        """Whether the run needs the application's source."""
+        return self.deploys_application and not self.model.celery_app.keeps_release
 
     @derived
     def is_new(self) -> bool:
