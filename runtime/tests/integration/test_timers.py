@@ -1,7 +1,6 @@
 """The main process of a prefork pool frees the timers of finished tasks, and keeps the others."""
 
 from support.sites import wait_for
-from support.targets import only_in_test_all
 
 APPLICATION = """
 from celery import Celery
@@ -25,7 +24,6 @@ def count_timers(**_):
 """
 
 
-@only_in_test_all
 def test_finished_tasks_leave_no_timers_and_other_timers_keep_running(site, redis_url):
     site.write(APPLICATION)
     site.set(broker_url=f"{redis_url}/0", queues='["default"]')

@@ -45,8 +45,5 @@ class _Purging(asynpool.AsynPool):
 
 
 def _purge(timer: Timer) -> None:
-    scheduled = timer.queue
-    timer.clear()
-    for eta, priority, entry in scheduled:
-        if not entry.canceled:
-            timer.enter_at(entry, eta, priority)
+    # Not `timer.clear()`, which keeps the time limits before Celery 5.7 (_compat/backports.py). The event loop holds this very list.
+    timer._queue[:] = sorted(item for item in timer._queue if not item.entry.canceled)
