@@ -7,6 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
+import redis
 
 from support.sites import wait_for
 from support.targets import slow_cases
@@ -62,7 +63,7 @@ SCRIPTS = [
 ]
 FILES = ["folder", "lock", "stubborn"]
 
-@app.task(name="publish")
+@app.task(name="publish", acks_on_failure_or_timeout=False)
 def publish():
     if os.path.exists("started"):
         states = [state(pid) for name, pid in json.load(open("started")).items() if name != "pool"]
@@ -123,50 +124,61 @@ def test_killed_task_takes_only_its_own_attached_subprocesses(site, read, cause)
         wait_for("the kills", lambda: running() == {"left", "detached"}, why=lambda: f"{running()}\n{site.log()}")
 
 
-@pytest.mark.parametrize("cause", ["death", *slow_cases("time limit", "terminate", "death and stop")])
-def test_subprocesses_clean_up_before_the_task_runs_again(site, read, cause):
+@pytest.mark.parametrize("broker", ["redis", *slow_cases("rabbitmq")])
+@pytest.mark.parametrize(
+    "cause", ["death", *slow_cases("time limit", "death without dead letters", "death and stop", "death and cold stop")]
+)
+def test_subprocesses_are_gone_before_another_worker_gets_the_task(site, read, cause, broker, request):
+    if broker == "rabbitmq":
+        site.set(broker_url=request.getfixturevalue("rabbitmq")[0])
+        site.secret(broker_password="guest")
+    # The lease must not be what returns the message.
+    site.set(dead_letters=str("without dead letters" not in cause).lower(), lease="600")
     app = site.producer()
-    with site.worker("--without-mingle") as worker:
-        id = app.send_task("publish", time_limit=3 if cause == "time limit" else None).id
+    with site.worker("--without-mingle", "--hostname=first") as worker:
+        app.send_task("publish", time_limit=15 if cause == "time limit" else None)
         pids = read("started")
-        if cause == "terminate":
-            app.control.revoke(id, terminate=True)
-        elif cause == "time limit":
-            wait_for("the time limit", lambda: "Hard time limit" in site.log(), why=site.log)
-            app.send_task("publish", task_id=id)
-        else:
-            os.kill(pids["pool"], signal.SIGKILL)
-        if cause == "death and stop":
-            wait_for("the redelivery", lambda: site.log().count(f"[{id}] received") == 2, why=site.log)
-            worker.terminate()
-            worker.wait(60)
-            assert not any(map(is_running, pids.values()))
-        elif cause == "terminate":
-            wait_for("the kills", lambda: not any(map(is_running, pids.values())), why=site.log)
-        else:
-            assert read("again") == {"files": ["stubborn"], "states": ["Z", "Z", "Z"]}
+        with site.worker("--without-mingle", "--hostname=second"):
+            app.control.cancel_consumer("default", destination=["celery@first"], reply=True, timeout=30)
+            if cause != "time limit":
+                os.kill(pids["pool"], signal.SIGKILL)
+            if "stop" in cause:
+                wait_for("the cleanup", lambda: "WorkerLostError" in site.log(), why=site.log)
+                worker.send_signal(signal.SIGQUIT if "cold" in cause else signal.SIGTERM)
 
-    assert [name for name in ("folder", "lock") if (site.folder / name).exists()] == []
-    if cause == "death and stop":
-        with site.worker("--without-mingle"):
-            assert read("again")["states"] == ["Z", "Z", "Z"]
+            assert read("again") == {"files": ["stubborn"], "states": ["Z", "Z", "Z"]}
 
 
 @pytest.mark.slow
-def test_other_tasks_run_while_subprocesses_clean_up(site, read):
+def test_subprocesses_of_a_terminated_task_clean_up(site, read):
+    app = site.producer()
+    with site.worker("--without-mingle"):
+        id = app.send_task("publish").id
+        pids = read("started")
+        app.control.revoke(id, terminate=True)
+        wait_for("the kills", lambda: not any(map(is_running, pids.values())), why=site.log)
+
+    assert [name for name in ("folder", "lock") if (site.folder / name).exists()] == []
+
+
+@pytest.mark.slow
+def test_other_tasks_run_and_the_worker_reconnects_while_subprocesses_clean_up(site, read, redis_url):
     site.write(SHOP + "from celery_platform._execution import subprocesses; subprocesses.SIGNAL_GRACE = 300")
     app = site.producer()
     with site.worker("--without-mingle", "--concurrency=2"):
         id = app.send_task("publish").id
         pids = read("started")
         os.kill(pids["pool"], signal.SIGKILL)
-        wait_for("the redelivery", lambda: site.log().count(f"[{id}] received") == 2, why=site.log)
+        wait_for("the loss", lambda: "WorkerLostError" in site.log(), why=site.log)
+        redis.Redis.from_url(redis_url).client_kill_filter(_type="normal", skipme=True)
+        wait_for("the reconnection", lambda: site.log().count("Connected to") == 2, why=site.log)
         app.send_task("watch")
         assert read("watched") == {"stubborn": "S"}
-        assert not (site.folder / "again").exists()
+        assert site.log().count(f"[{id}] received") == 1
 
         os.kill(pids["stubborn"], signal.SIGKILL)
         assert read("again")["states"] == ["Z", "Z", "Z"]
+    assert site.log().count(f"[{id}] received") == 2
 
 
 @pytest.mark.slow

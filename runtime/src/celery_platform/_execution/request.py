@@ -27,7 +27,7 @@ from celery_platform._core import outcomes
 from celery_platform._core.messages import BROKER_HISTORY, MALFORMED_ERRORS, validate_task
 from celery_platform._core.outcomes import FAILED, REJECTED, TIME_LIMIT, WORKER_LOST, Outcome, Verdict
 from celery_platform._dead_letters.model import RUNS_HEADER, SINCE_HEADER
-from celery_platform._execution import attempts
+from celery_platform._execution import attempts, subprocesses
 from celery_platform._execution.attempts import AttemptState, finished_attempts
 from celery_platform.exceptions import PlatformError
 
@@ -269,7 +269,7 @@ class CountedRequest(Request):
 
     def reject(self, requeue: bool = False) -> None:
         """Republish the message, or discard it after storing its dead letter."""
-        if self.acknowledged or self.settling:
+        if self.acknowledged or self.settling or (requeue and subprocesses.postpone_requeue(self)):
             return
         if not requeue:
             self.failure = self.failure or Failure(REJECTED, Reject(requeue=False))

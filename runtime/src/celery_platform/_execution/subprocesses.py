@@ -1,4 +1,4 @@
-"""Stops the subprocesses of a prefork task that is killed, and keeps its redelivery from starting on this worker until they are gone.
+"""Stops the subprocesses of a prefork task that is killed, and keeps its message from other workers until they are gone.
 
 They first get time to exit by themselves, then SIGTERM, and then SIGKILL. A thread does the waiting, so it continues while the worker
 reconnects or stops.
@@ -21,15 +21,20 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, ClassVar
 
 from billiard import pool
-from celery import Celery
+from celery import Celery, bootsteps
 from celery.concurrency import asynpool
+from celery.worker.request import Request
 
 from celery_platform._compat import extensions
 from celery_platform._core import patching
 from celery_platform.settings import Settings
+
+if TYPE_CHECKING:
+    from celery.worker.consumer import Consumer
+    from kombu.asynchronous.timer import Entry
 
 logger = logging.getLogger("celery_platform.deliveries")
 
@@ -45,8 +50,12 @@ SIGNAL_GRACE = 2
 KILL_TIMEOUT = 10
 #: Seconds between two checks for remaining processes.
 POLL_INTERVAL = 0.1
+#: Seconds between two checks for messages that can be requeued.
+REQUEUE_INTERVAL = 1
 #: The most searches for processes, which may fork while they are being killed.
 MAX_SEARCHES = 10
+#: Held while Celery reports a hard time limit and kills the task's process. The subprocesses' grace period begins after that.
+_killing = threading.Lock()
 
 
 def install(app: Celery, settings: Settings) -> None:
@@ -55,10 +64,12 @@ def install(app: Celery, settings: Settings) -> None:
     Raises:
         UnsupportedVersion: if Celery lacks a method that is overridden here.
     """
-    patching.require(asynpool.AsynPool, "on_job_process_down", "terminate_job", "TimeoutHandler", "_quick_put", "flush")
+    patching.require(asynpool.AsynPool, "on_job_process_down", "terminate_job", "TimeoutHandler")
     patching.require(pool.TimeoutHandler, "on_hard_timeout")
     if sys.platform == "linux":
         extensions.add("process_pool", _KillingPool)
+        extensions.add("request", _WaitingRequest)
+        app.steps["consumer"].add(_Requeues)
 
 
 def _tag(pid: int, job: int) -> int:
@@ -108,6 +119,9 @@ class _Cleanup(threading.Thread):
         return found
 
     def run(self) -> None:
+        # Only waits for the lock.
+        with _killing:
+            pass
         self._wait(self._grace, self.find)
         # Only once, because a signal handler may run commands to clean up.
         _send(signal.SIGTERM, self.subprocesses())
@@ -163,39 +177,15 @@ def _stop_subprocesses(pid: int, job: pool.ApplyResult, grace: float = ORPHAN_GR
 
 class _TimeoutHandler(pool.TimeoutHandler):
     def on_hard_timeout(self, job: pool.ApplyResult) -> None:
-        is_running = not job.ready()
-        try:
-            super().on_hard_timeout(job)
-        finally:
-            if is_running and job._worker_pid:
+        with _killing:
+            # Before the worker learns of the limit, and may requeue the task.
+            if not job.ready() and job._worker_pid:
                 _stop_subprocesses(job._worker_pid, job)
+            super().on_hard_timeout(job)
 
 
 class _KillingPool(asynpool.AsynPool):
     TimeoutHandler = _TimeoutHandler
-    _quick_put: Callable[[Any], None]
-
-    def register_with_event_loop(self, hub: Any) -> None:
-        super().register_with_event_loop(hub)
-        # Celery creates this function, which sends a job to a process, for each broker connection.
-        self._send_job, self._call_later = self._quick_put, hub.call_later
-        self._quick_put = self._send_after_cleanup
-
-    def _send_after_cleanup(self, message: tuple[int, tuple[Any, ...]]) -> None:
-        """Send a job, unless an earlier run of its task still has subprocesses. Its time limits begin only when it starts."""
-        if (job := self._cache.get(message[1][0])) is None:
-            # The worker has returned the task to the broker in the meantime.
-            return
-        if any(cleanup.task_id == job.correlation_id and cleanup.is_alive() for cleanup in _cleanups.values()):
-            self._call_later(POLL_INTERVAL, self._send_after_cleanup, message)
-        else:
-            self._send_job(message)
-
-    def flush(self) -> None:
-        # Celery 5.5 may keep a job that was not sent, although the worker gives up its message. A job gets its payload when it is sent.
-        for job in [job for job in self._cache.values() if not hasattr(job, "_payload")]:
-            job.discard()
-        super().flush()
 
     def on_job_process_down(self, job: pool.ApplyResult, pid_gone: int) -> None:
         # Before the worker learns of the loss, and requeues the task.
@@ -209,3 +199,54 @@ class _KillingPool(asynpool.AsynPool):
         if sig in (None, signal.SIGTERM):
             for job in [job for job in self._cache.values() if job._worker_pid == pid and not job.ready()]:
                 _stop_subprocesses(pid, job, TERMINATE_GRACE)
+
+
+class _Requeues(bootsteps.StartStopStep):
+    """Requeues the messages of killed tasks when their subprocesses are gone."""
+
+    requires = ("celery.worker.consumer.tasks:Tasks",)
+    postponed: ClassVar[set[Request]] = set()
+    timer: Entry | None = None
+
+    def start(self, consumer: Consumer) -> None:
+        # Celery may or may not have cleared the timer of an earlier connection.
+        if self.timer:
+            self.timer.cancel()
+        if consumer.pool.uses_semaphore:
+            self.timer = consumer.timer.call_repeatedly(REQUEUE_INTERVAL, self._requeue)
+
+    def _requeue(self) -> None:
+        for request in [request for request in self.postponed.copy() if not _has_subprocesses(request)]:
+            self.postponed.remove(request)
+            # RabbitMQ has requeued the messages of a closed channel, so a copy would be a duplicate.
+            if getattr(request.message.channel, "is_open", True):
+                request.reject(requeue=True)
+
+    def shutdown(self, consumer: Consumer) -> None:
+        """Wait for the subprocesses before the connection closes, which requeues all messages."""
+        for cleanup in _cleanups.values():
+            cleanup.join()
+        for request in self.postponed:
+            request.message.in_pool = False
+
+
+def _has_subprocesses(request: Request) -> bool:
+    return any(cleanup.task_id == request.id and cleanup.is_alive() for cleanup in _cleanups.copy().values())
+
+
+def postpone_requeue(request: Request) -> bool:
+    """If a killed run of a task still has subprocesses, arrange for its message to be requeued later, and return True."""
+    if not _has_subprocesses(request):
+        return False
+    # Keeps the Redis transport from requeuing the message when the worker reconnects (_brokers/redis/qos.py).
+    request.message.in_pool = True
+    _Requeues.postponed.add(request)
+    return True
+
+
+class _WaitingRequest(Request):
+    """For workers without dead letters. `CountedRequest` comes before all mixins, and requeues without calling them."""
+
+    def reject(self, requeue: bool = False) -> None:
+        if not (requeue and postpone_requeue(self)):
+            super().reject(requeue=requeue)
