@@ -241,12 +241,14 @@ def test_status_without_a_beat_host_reports_only_an_unsent_schedule(site, entrie
     assert [name for name in names if name.startswith("CeleryBeat")] == ["CeleryBeatMissing"] * entries
 
 
-@pytest.mark.parametrize(("tasks", "is_reported"), [([], True), pytest.param(["shop.tidy"], False, marks=slow)])
-def test_status_reports_a_deployed_application_without_its_tasks(site, tasks, is_reported):
+@pytest.mark.parametrize(
+    ("tasks", "is_reported"), [([], True), pytest.param(["shop.tidy"], False, marks=slow), pytest.param(None, False, marks=slow)]
+)
+def test_status_reports_workers_without_their_tasks(site, tasks, is_reported):
     answer = {"queues": [], "dead_letters": 0, "health": {"schedule": {"entries": 1, "report_age": 0}}}
-    code = {"celery-platform": {"tasks": ["celery.chain", "celery_platform.ping", *tasks]}}
     site.program("celery-platform", f"echo '{json.dumps(answer)}'")
-    site.program("celery-exec", f"shift 2; [ $1 = python ] && echo '{json.dumps(code)}' || exec \"$@\"")
+    replies = {"celery@one": ["celery_platform.ping"], "celery@two": ["celery_platform.ping", *(tasks or ())]}
+    site.program("celery", "exit 69" if tasks is None else f"echo Loading; echo '{json.dumps(replies)}'")
 
     status = json.loads(site.run("status", "--json").stdout)
 

@@ -146,18 +146,21 @@ def _second_calls(
 
 
 def _lacks_tasks(fleet: Fleet, host: str, answer: Mapping[str, Any]) -> bool:
-    """Return whether an application has a schedule or dead letters, but no task of its own. Version 0.7.0 still deployed these."""
-    health, application = answer.get("health") or {}, fleet.host(host).application
+    """Return whether an application has a schedule or dead letters, but its running workers have no task of its own."""
+    health = answer.get("health") or {}
     is_expected = answer["dead_letters"] or health.get("schedule", {}).get("entries")
-    # Importing the task modules is slow, and a recent success makes it unnecessary.
+    # The query is slow, and a recent success makes it unnecessary.
     if not is_expected or health.get("work", {}).get("latest", {}).get("succeeded"):
         return False
-    hosts = (one for one in map(fleet.host, fleet.members("celery_worker")) if one.application == application)
-    # The query does not see the tasks that only a worker's option imports.
-    if any("--include=" in str(worker.get("arguments")) for one in hosts for worker in one.settings.items("celery_worker_list")):
+    # Only the workers know the tasks that their options, signal receivers and bootsteps import.
+    query = ("celery", "--app=celery_platform.worker:app", "inspect", "registered", "--json")
+    result = fleet.call([host], lambda one: Call("run", {"argv": ["timeout", "60", *in_application(one, *query)]}))[host]
+    try:
+        replies = parse_answer(result.get("stdout", ""))
+    except ValueError:
+        # No worker has replied, which other findings report.
         return False
-    tasks = fleet.call([host], lambda _: _module("registered_tasks", application=application))[host].get("tasks")
-    return tasks is not None and all(name.startswith("celery_platform.") for name in tasks)
+    return all(name.startswith("celery_platform.") for names in replies.values() for name in names)
 
 
 def _misplaced_companions(fleet: Fleet, name: str, answers: Answers) -> Iterator[Finding]:

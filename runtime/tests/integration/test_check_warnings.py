@@ -1,5 +1,6 @@
 """`check` warns about likely mistakes in the application and its settings. The deploy shows its warnings."""
 
+import json
 import re
 
 import pytest
@@ -51,6 +52,22 @@ def test_check_fails_if_all_named_tasks_are_missing(site: Site, redis_url: str, 
 
     assert "shop:app has no tasks, although its schedule or routes name" in cli(site, "check", status=1).stderr
     assert "ok: 1 tasks" in cli(site, "check", "--include=chores").stdout
+    assert "Warning: the application has no tasks." in cli(site, "check", "--pool=none").stderr
+
+
+@pytest.mark.parametrize("signal", ["worker_init", *slow_cases("celeryd_init", "celeryd_after_setup")])
+def test_tasks_may_be_imported_in_a_worker_signal(site: Site, redis_url: str, signal: str) -> None:
+    receiver = f"@signals.{signal}.connect\ndef load(**_): import chores"
+    site.write(f"from celery import Celery, signals\napp = Celery('shop', task_routes={{'chores.tidy': 'default'}})\n{receiver}")
+    (site.folder / "chores.py").write_text("from shop import app\n@app.task\ndef tidy(): pass")
+    site.set(broker_url=f"{redis_url}/0")
+
+    assert "unless it imports them when a worker starts" in cli(site, "check").stderr
+    with site.worker("--without-mingle"):
+        # The query of `celery-stack status`.
+        reply = site.run("celery", "--app=celery_platform.worker:app", "inspect", "registered", "--json", "--timeout=5").stdout
+    (names,) = json.loads(reply).values()
+    assert [name for name in names if not name.startswith("celery_platform.")] == ["chores.tidy"]
 
 
 @pytest.mark.parametrize(("method", "note"), [("apply_entry", "a run is recorded after"), *slow_cases(("reserve", "overrides reserve"))])

@@ -45,7 +45,7 @@ def install(app: Celery, settings: Settings) -> None:
     Raises:
         BadApplication: if the pool cannot work.
     """
-    given, own = _given_pools(), app.conf.worker_pool if is_set(app, "worker_pool") else None
+    given, own = given_pools(), app.conf.worker_pool if is_set(app, "worker_pool") else None
     _validate(own, tasks_loaded=False)
     values: dict[str, Any] = {"worker_concurrency": app.conf.worker_concurrency or DEFAULT_CONCURRENCY}
     if given == ["prefork"]:
@@ -84,7 +84,7 @@ def _validate(own: str | type | None, *, tasks_loaded: bool) -> None:
     pools = set()
     if (program, subcommand) in ((CELERY, "worker"), (CLI, "check")):
         # `check` gets one option for each kind of worker; an empty value leaves the choice to the application. `none`: no workers.
-        pools = {given or (_kind(own) if own else patched or "prefork") for given in _given_pools() or [""]} - {"none"}
+        pools = {given or (_kind(own) if own else patched or "prefork") for given in given_pools() or [""]} - {"none"}
     if "eventlet" in pools:
         raise BadApplication(f"{NO_EVENTLET}. {FIX}")
     if "gevent" in pools and importlib.util.find_spec("gevent") is None:
@@ -122,7 +122,7 @@ def _command() -> tuple[str, str]:
     return program, next(words, "") if program else ""
 
 
-def _given_pools() -> list[str]:
+def given_pools() -> list[str]:
     """Return the values of --pool. The application is loaded before the command's options are parsed."""
     if not _command()[0]:
         return []

@@ -5,13 +5,14 @@ from __future__ import annotations
 import os
 import sys
 import time
+import weakref
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Any, NamedTuple
 from zoneinfo import ZoneInfo
 
-from celery import Celery
+from celery import Celery, signals
 from celery.app import routes
 
 from celery_platform._beat import entries, scheduler_mixins
@@ -68,10 +69,20 @@ def missing_tasks(app: Celery) -> list[str]:
     return missing + ["a pattern in task_routes"] * bool(patterns)
 
 
+def has_worker_hooks(app: Celery) -> bool:
+    """Return whether the application runs code when a worker starts, which may import tasks. It is not run here: it may have effects."""
+    starts = (signals.celeryd_init, signals.worker_init, signals.celeryd_after_setup)
+    receivers = [receiver() if isinstance(receiver, weakref.ref) else receiver for signal in starts for _, receiver in signal.receivers]
+    hooks = filter(None, (*receivers, *app.steps["worker"], *app.steps["consumer"]))
+    return any(not str(getattr(hook, "__module__", "")).startswith(("celery.", "celery_platform.")) for hook in hooks)
+
+
 def likely_mistakes(app: Celery) -> Iterator[str]:
     """Yield warnings for an application that loads, but may not be ready for production."""
     if all(name.startswith(BUILT_IN_PREFIXES) for name in app.tasks):
-        yield "the application has no tasks. Check that celery_app_application names the module that sets up Celery and imports the tasks."
+        unknown = ", unless it imports them when a worker starts, which was not checked" if has_worker_hooks(app) else ""
+        advice = "Check that celery_app_application names the module that sets up Celery and imports the tasks"
+        yield f"the application has no tasks{unknown}. {advice}."
     django = getattr(sys.modules.get("django.conf"), "settings", None)
     if django is not None and django.configured and django.DEBUG:
         yield "Django's DEBUG is on, which leaks memory in workers. Set DJANGO_SETTINGS_MODULE to the production settings."

@@ -9,13 +9,14 @@ import click
 from celery import Celery
 
 from celery_platform._beat import entries, scheduler_mixins
-from celery_platform._bootstrap import diagnostics, preload
+from celery_platform._bootstrap import diagnostics, pools, preload
 from celery_platform._brokers import app_routing
 from celery_platform._brokers.stats import REPLY_TIMEOUT
 from celery_platform._checks import add_ons, brokers, commands, database, patterns, signals
 from celery_platform._checks.application import (
     added_time_limits,
     findings,
+    has_worker_hooks,
     likely_mistakes,
     missing_tasks,
     outage_differences,
@@ -197,16 +198,18 @@ def _included_tasks(app: Celery, include: Iterable[str], settings: Settings) -> 
     """Return the tasks that the workers' `--include` adds to an application without any.
 
     Raises:
-        click.ClickException: if there are none, although the schedule or the routes name tasks.
+        click.ClickException: if its workers are certain to have none, although the schedule or the routes name tasks.
     """
     with diagnostics.exit_on_error():
         for module in (module for modules in include for module in modules.split(",")):
             app.loader.import_task_module(module)
-    if unknown := missing_tasks(app):
+    # If an application has workers, the inventory makes them consume all its queues, so no other service can be meant to run the tasks.
+    if pools.given_pools() != ["none"] and not has_worker_hooks(app) and (unknown := missing_tasks(app)):
         raise click.ClickException(
             f"{settings.application} has no tasks, although its schedule or routes name these: {printable(', '.join(unknown[:10]))}. "
             "Workers would store them as dead letters. Make the application import its task modules, or correct "
-            "celery_app_application or DJANGO_SETTINGS_MODULE."
+            "celery_app_application or DJANGO_SETTINGS_MODULE. If another service runs them, remove this application's hosts from the "
+            "group celery_worker."
         )
     return [name for name in app.tasks if not name.startswith(BUILT_IN_PREFIXES)]
 
