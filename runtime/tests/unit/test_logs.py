@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import logging
 
-from celery_platform._observability.logs import formatters
+from celery import Celery
+
+from celery_platform._observability.logs import formatters, records
 
 
 def test_nobody_writes_a_line_of_another() -> None:
@@ -20,3 +22,24 @@ def test_nobody_writes_a_line_of_another() -> None:
 def test_colour_codes_are_removed_before_secrets_are_masked():
     record = logging.makeLogRecord({"msg": "\x1b[2mpassword\x1b[0m=s3\x1b[1;31mcret"})
     assert formatters.TextFormatter(lambda text: text.replace("s3cret", "***")).format(record).endswith(" password=***")
+
+
+def test_names_of_periodic_tasks_are_masked_without_reading_the_schedule_again():
+    class Schedule(dict):
+        reads = 0
+
+        def items(self):
+            self.reads += 1
+            return super().items()
+
+    app = Celery(set_as_current=False)
+    app.conf.beat_schedule = schedule = Schedule()
+    mask = records._EntryNames(app, str).mask
+    for arguments in [("secret",), (("nested", 1), "a)b"), ("back\\slash",)]:
+        name = app.add_periodic_task(60, app.signature("shop.sync", arguments))
+        for _ in range(3):
+            assert mask(f"Sending redbeat_{name} (shop.sync)") == "Sending redbeat_shop.sync(********) (shop.sync)"
+            assert mask(f"Entry {name!r}")[7:-1] == "shop.sync(********)"
+
+    assert mask("other('secret')") == "other('secret')"
+    assert schedule.reads == 3

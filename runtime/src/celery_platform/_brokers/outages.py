@@ -15,7 +15,7 @@ from redis.exceptions import BusyLoadingError
 
 from celery_platform._brokers.errors import is_permanent
 from celery_platform._compat import extensions
-from celery_platform._core import patches, patching
+from celery_platform._core import patches, patching, task_signals
 from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.guards")
@@ -58,6 +58,7 @@ class BufferingDispatcher(EventDispatcher):
     rejects with every later event, so such an event is dropped.
     """
 
+    @task_signals.propagating
     def _publish(self, event: dict[str, Any], producer: Any, routing_key: str, **_: object) -> None:
         if producer is not None and self.buffer_while_offline:
             producer = SimpleNamespace(publish=functools.partial(_publish_or_drop, producer))

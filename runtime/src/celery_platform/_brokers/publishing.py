@@ -29,7 +29,7 @@ from celery_platform._compat.delayed_delivery import (
     bind_queue_to_native_delayed_delivery_exchange,
     declare_native_delayed_delivery_exchanges_and_queues,
 )
-from celery_platform._core import patches, patching
+from celery_platform._core import patches, patching, task_signals
 from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.publishing")
@@ -61,7 +61,9 @@ def limit_publish_time(app: Celery, seconds: float) -> None:
     may wait for an unresponsive host, or be refused immediately while there is no master. The first connection is not retried at all
     after four seconds (default_channel).
     """
-    send, acquire, default_policy = app.send_task, app.producer_or_acquire, publish_policy(seconds)
+    # Inside the producer's block, so that an interrupted connection is closed.
+    send = task_signals.propagating(app.send_task)
+    acquire, default_policy = app.producer_or_acquire, publish_policy(seconds)
 
     def prepare(given: dict[str, Any] | None) -> tuple[dict[str, Any], float]:
         policy = app.conf.task_publish_retry_policy

@@ -12,6 +12,7 @@ from celery.exceptions import WorkerShutdown, WorkerTerminate
 from celery.worker.request import Request
 
 from celery_platform._compat import extensions, tracer
+from celery_platform._core import task_signals
 from celery_platform._core.outcomes import exception_of
 from celery_platform.exceptions import TaskExited
 from celery_platform.settings import Settings
@@ -40,6 +41,8 @@ def fail_on_exit(app: Celery) -> None:
 def _failing_on_exit(_: Task, run: Callable[..., Any]) -> Callable[..., Any]:
     def run_and_fail_on_exit(*args: Any, **kwargs: Any) -> Any:
         try:
+            # Celery only logs the exceptions of `task_prerun` receivers, one of which stores the STARTED state.
+            task_signals.raise_recorded()
             return run(*args, **kwargs)
         except (Exception, WorkerShutdown, WorkerTerminate):
             raise
@@ -48,6 +51,8 @@ def _failing_on_exit(_: Task, run: Callable[..., Any]) -> Callable[..., Any]:
             if _should_have_exited[0] or any(kind.__module__.partition(".")[0] in GREEN_PACKAGES for kind in type(error).__mro__):
                 raise
             raise TaskExited(f"The task raised {error!r}") from error
+        finally:
+            task_signals.set_recording(False)
 
     return run_and_fail_on_exit
 

@@ -14,7 +14,7 @@ from celery.concurrency import asynpool
 from kombu.asynchronous.hub import Hub
 
 from celery_platform._compat import extensions
-from celery_platform._core import patching
+from celery_platform._core import patching, task_signals
 from celery_platform._execution import subprocesses
 from celery_platform.settings import Settings
 
@@ -100,6 +100,12 @@ class Worker(asynpool.Worker):
 
         self.wait_for_job: Callable[[], Any] = wait_for_interruptible_job
 
+    def on_loop_start(self, pid: int) -> None:
+        """Record terminations. billiard has installed its signal handlers by now."""
+        if callable(handler := signal.getsignal(signal.SIGTERM)):
+            signal.signal(signal.SIGTERM, task_signals.recording(handler))
+        super().on_loop_start(pid)
+
     def _ensure_messages_consumed(self, completed: int) -> Any:
         # billiard checks only every 0.1 seconds, which delays the replacement of the process and the task that waits for it.
         for _ in range(READ_CHECKS):
@@ -114,7 +120,8 @@ class _WithWorker(asynpool.AsynPool):
 
 
 def _run_interruptibly(run: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
-    signal.signal(SIG_SOFT_TIMEOUT, soft_timeout_sighandler)
+    task_signals.set_recording(True)
+    signal.signal(SIG_SOFT_TIMEOUT, task_signals.recording(soft_timeout_sighandler))
     try:
         return run(*args, **kwargs)
     finally:

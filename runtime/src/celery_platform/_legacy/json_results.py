@@ -8,10 +8,13 @@ from celery.backends.base import Backend
 from kombu.exceptions import DecodeError
 from kombu.utils import json
 
+from celery_platform._core import task_signals
+
 
 class JsonFallback(Backend):
     """A result backend mixin that tries JSON if the application's serializer cannot decode a result."""
 
+    @task_signals.propagating
     def decode(self, payload: str | bytes | None) -> Any:
         """Return the decoded result.
 

@@ -32,6 +32,7 @@ from kombu.exceptions import OperationalError
 from celery_platform._brokers.errors import is_transient_write_error
 from celery_platform._brokers.redis.failover import Demoted
 from celery_platform._compat import extensions
+from celery_platform._core import task_signals
 from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.chords")
@@ -71,6 +72,7 @@ class ChordBackend(RedisBackend):
             self.ensure(self.get, (self.get_key_for_group(header_result_args[0]),))
             return super().apply_chord(header_result_args, *args, **kwargs)
 
+    @task_signals.propagating
     def set_chord_size(self, group_id: str, chord_size: int) -> None:
         """Store the number of header tasks. Raises OperationalError if Redis is unreachable."""
         with _requiring_redis(self, "Some of its header tasks may run, but its body will not"):

@@ -18,6 +18,7 @@ from kombu.exceptions import EncodeError
 from redis import RedisError
 
 from celery_platform._compat import extensions
+from celery_platform._core import task_signals
 from celery_platform._results import deferred
 from celery_platform._results.retries import has_lost_database, no_retries
 from celery_platform.settings import Settings
@@ -41,6 +42,7 @@ class _TolerantBackend(Backend):
         is_known = isinstance(error, BackendError | RedisError | SoftTimeLimitExceeded)
         return is_known or has_lost_database(self, error) or bool(self.exception_safe_to_retry(error))
 
+    @task_signals.propagating
     def store_result(self, task_id: str, result: Any, state: str, traceback: Any = None, request: Any = None, **options: Any) -> Any:
         try:
             return super().store_result(task_id, result, state, traceback, request=request, **options)

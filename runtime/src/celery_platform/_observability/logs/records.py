@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import logging
+import re
 import sys
 import traceback
 from collections.abc import Callable, Mapping
@@ -24,7 +25,7 @@ from celery.worker.consumer import consumer as celery_consumer
 from kombu.exceptions import DecodeError
 
 from celery_platform._compat.delayed_delivery import DELAY_PREFIX
-from celery_platform._core import patches
+from celery_platform._core import patches, task_signals
 from celery_platform._core.masking import Mask, masker
 from celery_platform.settings import MASK, Settings
 
@@ -54,6 +55,9 @@ LIBRARY_LOGGERS = ("celery.", "django_celery_beat.")
 #: The start of beat's DEBUG dump of its schedule, which has the task arguments already formatted into the message (celery.beat).
 SCHEDULE = "Current schedule:\n"
 
+#: The text from an opening parenthesis up to the next parenthesis.
+ARGUMENTS = re.compile(r"\([^()]*")
+
 #: Testing for dict first avoids the slow test for an abstract class.
 _MAPPINGS = (dict, Mapping)
 
@@ -76,17 +80,32 @@ def _without_quoted_arguments(value: object) -> object:
     return _without_arguments(value) if isinstance(value, dict) and not ARGUMENT_KEYS.isdisjoint(value) else value
 
 
-def _masking_entry_names(app: Celery, mask: Mask) -> Mask:
-    """Extend a mask to the names of periodic tasks. If `add_periodic_task` is given no name, it uses the call with its arguments."""
+class _EntryNames:
+    """Extends a mask to the names of periodic tasks. If `add_periodic_task` is given no name, it uses the call with its arguments."""
 
-    def mask_entry_names(text: str) -> str:
-        for name, entry in list((app.conf.beat_schedule or {}).items()) if "(" in text else ():
+    def __init__(self, app: Celery, mask: Mask) -> None:
+        self._app, self._mask = app, mask
+        self._indexed: tuple[int, int] | None = None
+        #: The names and their replacements, by the longest match of ARGUMENTS in each, so that the number of entries costs nothing.
+        self._names: dict[str, dict[str, str]] = {}
+
+    def _index(self, schedule: Mapping[str, Any]) -> None:
+        for name, entry in list(schedule.items()):
             task = entry.get("task") if isinstance(entry, dict) else None
             if str(name).startswith(f"{task}(") and name != f"{task}()":
-                text = text.replace(name, f"{task}({MASK})").replace(repr(name)[1:-1], f"{task}({MASK})")
-        return mask(text)
+                for form in (name, repr(name)[1:-1]):
+                    self._names.setdefault(max(ARGUMENTS.findall(form), key=len), {})[form] = f"{task}({MASK})"
 
-    return mask_entry_names
+    def mask(self, text: str) -> str:
+        if "(" in text:
+            schedule = self._app.conf.beat_schedule or {}
+            if self._indexed != (current := (id(schedule), len(schedule))):
+                self._index(schedule)
+                self._indexed = current
+            for arguments in ARGUMENTS.findall(text) if self._names else ():
+                for name, masked in list(self._names.get(arguments, {}).items()):
+                    text = text.replace(name, masked)
+        return self._mask(text)
 
 
 def task_fields(name: str, request: Context) -> dict[str, Any]:
@@ -186,6 +205,7 @@ class Record(logging.LogRecord):
         return type(self).mask(message)
 
 
+@task_signals.propagating
 def _make_record(make: Callable[..., logging.LogRecord], *arguments: Any, **options: Any) -> logging.LogRecord:
     try:
         record = make(*arguments, **options)
@@ -229,6 +249,7 @@ def _contain_handler_errors() -> None:
 
 
 def _containing_errors(handle: Callable[..., Any], component: str) -> Callable[..., Any]:
+    @task_signals.propagating
     @functools.wraps(handle)
     def handle_safely(self: logging.Logger | logging.Handler, record: logging.LogRecord) -> Any:
         try:
@@ -265,7 +286,7 @@ def install(app: Celery, settings: Settings) -> None:
     """Add task fields and masking to all log records of this process and its children."""
     Record.show_arguments = settings.log_arguments and settings.encryption == "off"
     mask = masker(settings)
-    Record.mask = staticmethod(mask if Record.show_arguments else _masking_entry_names(app, mask))
+    Record.mask = staticmethod(mask if Record.show_arguments else _EntryNames(app, mask).mask)
     logging.setLogRecordFactory(functools.partial(_make_record, logging.getLogRecordFactory()))
     Record.detects_rewrites = settings.log_format == "json"
     _contain_handler_errors()
