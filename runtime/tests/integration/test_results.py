@@ -231,3 +231,27 @@ def test_group_member_that_is_read_during_the_wait_has_its_value(reader):
         assert group.completed_count() == 2
 
     assert group.get(30, on_interval=show_progress) == ["first", "second"]
+
+
+OVERTAKEN = """
+import time
+from celery import Celery
+app = Celery("shop")
+
+@app.task(name="overtaken", bind=True, max_retries=1)
+def overtaken(self):
+    try:
+        self.retry(countdown=0)
+    finally:
+        while not self.request.retries and not self.AsyncResult(self.request.id).failed():
+            time.sleep(0.05)
+"""
+
+
+def test_late_retry_state_does_not_replace_the_failure_of_the_next_run(site, redis_url):
+    site.write(OVERTAKEN)
+    site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1")
+    with site.worker("--queues=default", "--concurrency=2", "--without-mingle"):
+        result = site.producer().send_task("overtaken")
+        wait_for("the end of the first run", lambda: "retry: Retry in 0s" in site.log(), why=site.log)
+    assert result.state == "FAILURE"
