@@ -143,3 +143,13 @@ $(VENV)/test: requirements-test.txt $(VENV)/controller
 	@echo "Installing the test tools into $(VENV) …"
 	@$(INSTALL) requirements-test.txt
 	@touch $@
+
+# An environment with only Celery 5.5 and its dependencies. It finds the test tools in $(VENV).
+CELERY_55 := .lab/celery-5.5
+SITE_PACKAGES := -c 'import sysconfig; print(sysconfig.get_path("purelib"))'
+$(CELERY_55)/installed: tests/requirements-celery-5.5.txt $(VENV)/test
+	@$(BIN)/python -m venv --clear --without-pip $(CELERY_55)
+	@$(BIN)/python $(SITE_PACKAGES) > "$$($(CELERY_55)/bin/python $(SITE_PACKAGES))/tools.pth"
+	@test ! -e $(BIN)/uv || ln -s "$(abspath $(BIN))/uv" $(CELERY_55)/bin/
+	@$(CELERY_55)/bin/python scripts/install_requirements.py $<
+	@touch $@

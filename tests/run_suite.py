@@ -39,12 +39,17 @@ def selection(name: str) -> list[str]:
     return [*own, *(f"--ignore={other}" for other in others if any(map(Path(other).is_relative_to, own)))]
 
 
+def files_of(name: str) -> list[str]:
+    """Return the files of a stage in any target."""
+    return [file for stages in TARGETS.values() for file in stages.get(name, {}).get("files", ())]
+
+
 def stage_of(target: str, name: str) -> Stage:
     """Return a stage of tests/targets.toml."""
     fields = dict(TARGETS[target][name])
     words = ["TEST_RELEASE=yes"] * target.startswith("release-") + [fields.pop("command"), *fields.pop("files", ())]
-    if other := fields.pop("without", ""):
-        words += [f"--ignore={file}" for file in TARGETS["test"][other]["files"]]
+    words += files_of(fields.pop("like", ""))
+    words += [f"--ignore={file}" for other in fields.pop("without", ()) for file in files_of(other)]
     return Stage(name, " ".join(words), **fields)
 
 

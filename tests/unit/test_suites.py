@@ -24,7 +24,7 @@ TARGETS = """
 test.host = { command = "false", needs = ["lab"] }
 test.unit = { command = "echo 'SKIPPED [2] test_a.py:1: needs root'; echo 5 passed, 2 skipped in 1s #", files = ["test_a.py"] }
 features.lint = { command = 'test -z "$BROKEN"', first = true }
-features.others = { command = "echo >> ran", without = "unit" }
+features.others = { command = "echo >> ran", without = ["unit"] }
 release-first.upgrade = { command = "printenv TEST_RELEASE >> ran" }
 """
 MACHINE = """
@@ -123,8 +123,16 @@ def test_stages_run_only_if_the_first_has_passed(runner, tmp_path, broken, ran):
     assert ((tmp_path / "ran").read_text(), "lint did not pass" in done.stdout, done.returncode) == (ran, bool(broken), bool(broken))
 
 
-def test_main_paths_exist():
-    assert [file for file in RUNNER["TARGETS"]["test"]["main-paths"]["files"] if not (REPOSITORY / file).exists()] == []
+@pytest.mark.parametrize("stage", ["main-paths", "older-celery"])
+def test_listed_files_exist_and_run_once_in_ci(stage):
+    files, others = RUNNER["files_of"](stage), RUNNER["stage_of"]("features", "integration").command.split()
+
+    assert files
+    assert [file for file in files if not (REPOSITORY / file).exists() or f"--ignore={file}" not in others] == []
+
+
+def test_release_check_repeats_the_tests_of_older_celery_with_the_newest():
+    assert set(RUNNER["files_of"]("older-celery")) <= set(RUNNER["stage_of"]("release-loopback", "newest-celery").command.split())
 
 
 def test_release_check_repeats_a_passed_stage_only_for_another_commit(runner, tmp_path):
