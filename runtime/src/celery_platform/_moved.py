@@ -295,7 +295,9 @@ MOVED: dict[str, dict[str, str]] = {
     },
     "telemetry": {"_observability.telemetry": "PATIENCE=FLUSH_TIMEOUT PROVIDERS install"},
     "versions": {
-        "_compat.backports": "keep_running_tasks keep_time_limits remember_loop unsubscribe_later=defer_unsubscribe",
+        "_compat.backports": "keep_time_limits unsubscribe_later=defer_unsubscribe",
+        "_execution.dispatched": "keep_running_tasks",
+        "_execution.prefork": "remember_loop=detect_exits_first",
         "_compat.conf": "is_set put",
         "_compat.delayed_delivery": "CELERY_DELAYED_DELIVERY_EXCHANGE MAX_LEVEL MAX_NUMBER_OF_BITS_TO_USE "
         "bind_queue_to_native_delayed_delivery_exchange calculate_routing_key "

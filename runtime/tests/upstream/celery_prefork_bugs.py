@@ -26,18 +26,6 @@ STEP = 0.02
 Steps = Generator[None, None, Any]
 
 
-def pool_flush(redis_url: str) -> bool:
-    """The pool forgets a running task when the broker connection is lost."""
-
-    def scenario(consumer: Consumer) -> Steps:
-        job = yield from _start_task(consumer, "wait")
-        yield from _lose_connection(consumer)
-        assert not job.ready()
-        return job not in consumer.pool._pool._cache.values()
-
-    return _run_in_worker(redis_url, scenario)
-
-
 def timer_clear(redis_url: str) -> bool:
     """The time limit of a running task is dropped when the broker connection is lost."""
 

@@ -20,9 +20,7 @@ from celery_platform.settings import Settings
 
 if TYPE_CHECKING:
     from celery.backends.redis import ResultConsumer
-    from celery.concurrency.asynpool import AsynPool, ResultHandler
     from celery.worker import WorkController
-    from kombu.asynchronous.hub import Hub
     from kombu.asynchronous.timer import Timer
 
 
@@ -35,44 +33,9 @@ def install(app: Celery, settings: Settings) -> None:
 
 def install_worker(app: Celery) -> None:
     """Add the backports that only a worker needs."""
-    keep_running_tasks()
-    remember_loop()
     keep_time_limits()
     if patches.HUB_WAKE_UP.is_needed:
         app.steps["worker"].add(WakeLoop)
-
-
-def keep_running_tasks() -> None:
-    """Keep track of the tasks that are running when a worker loses its broker connection.
-
-    Before Celery 5.6.3, the prefork pool forgets them (flush in celery/concurrency/asynpool.py). They are never acknowledged, and run again
-    after the worker stops.
-    """
-    patches.POOL_FLUSH.apply(_keeping_running_jobs)
-
-
-def _keeping_running_jobs(flush: Callable[..., Any]) -> Callable[..., Any]:
-    @functools.wraps(flush)
-    def flush_others(pool: AsynPool) -> None:
-        running = {number: job for number, job in pool._cache.items() if job._accepted}
-        flush(pool)
-        pool._cache.update({number: job for number, job in running.items() if not job.ready()})
-
-    return flush_others
-
-
-def remember_loop() -> None:
-    """Give the prefork pool a reference to its event loop, as Celery 5.7 does. `_execution/time_limits.py` needs it to stop a task."""
-    patches.POOL_EVENT_LOOP.apply(_remembering_loop)
-
-
-def _remembering_loop(register: Callable[..., Any]) -> Callable[..., Any]:
-    @functools.wraps(register)
-    def register_and_remember(handler: ResultHandler, hub: Hub) -> None:
-        handler._hub = hub
-        register(handler, hub)
-
-    return register_and_remember
 
 
 def keep_time_limits() -> None:

@@ -294,18 +294,6 @@ INTERVAL_ESTIMATE = Patch(
     bug=True,
     before="celery 5.7",
 )
-POOL_FLUSH = Patch(
-    "celery.concurrency.asynpool:AsynPool.flush",
-    "When the broker connection is lost, the pool forgets its running tasks. They are never acknowledged, and run again.",
-    bug=True,
-    before="celery 5.6.3",
-    upstream="https://github.com/celery/celery/issues/8541",
-)
-POOL_EVENT_LOOP = Patch(
-    "celery.concurrency.asynpool:ResultHandler.register_with_event_loop",
-    "Gives the pool a reference to its event loop, which the handling of time limits needs.",
-    before="celery 5.7",
-)
 TIMER_CLEAR = Patch(
     "kombu.asynchronous.timer:Timer.clear",
     "When the broker connection is lost, the worker clears its timer, including the time limits of running tasks.",

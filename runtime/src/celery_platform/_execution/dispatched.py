@@ -23,6 +23,11 @@ def install(app: Celery, settings: Settings) -> None:
     Raises:
         UnsupportedVersion: if Celery lacks a method that is overridden here.
     """
+    keep_running_tasks()
+
+
+def keep_running_tasks() -> None:
+    """Add `KeepDispatched`, without an application."""
     patching.require(asynpool.AsynPool, "flush")
     patching.require(asynpool.ResultHandler, "_flush_outqueue")
     extensions.add("process_pool", KeepDispatched)
@@ -43,7 +48,8 @@ class KeepDispatched(asynpool.AsynPool):
     """Waits for the result of every task that a process has received.
 
     A stopping worker discards the tasks whose start it has not read yet. Their processes run them anyway, but their messages are
-    requeued, so they run twice. Can be removed when `flush` in celery/concurrency/asynpool.py (5.7.0) keeps the jobs that were written.
+    requeued, so they run twice. Before Celery 5.6.3, a worker that loses its broker connection forgets even the tasks that are running.
+    Can be removed when `flush` in celery/concurrency/asynpool.py (5.7.0) keeps the jobs that were written.
     """
 
     ResultHandler = _ResultHandler

@@ -54,6 +54,11 @@ class ExitDetection(asynpool.AsynPool):
     Can be removed when celery/concurrency/asynpool.py (5.7.0) checks again, and reads results first.
     """
 
+    def register_with_event_loop(self, hub: Hub) -> None:
+        """Keep the loop. `get_event_loop()` returns None once the broker connection was lost."""
+        self._hub = hub
+        super().register_with_event_loop(hub)
+
     def _event_process_exit(self, hub: Hub, process: BaseProcess) -> None:
         super()._event_process_exit(hub, process)
         self._check_exit(hub, process, EXIT_CHECKS)
@@ -75,8 +80,8 @@ class ExitDetection(asynpool.AsynPool):
             self.maintain_pool()
             on_timeout(*args)
 
-        # The loop calls this after its next read. get_event_loop() would return None once the broker connection was lost.
-        self._result_handler._hub.call_soon(apply_timeout)
+        # The loop calls this after its next read.
+        self._hub.call_soon(apply_timeout)
 
 
 class Worker(asynpool.Worker):

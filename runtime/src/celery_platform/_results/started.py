@@ -17,6 +17,7 @@ from celery.app import trace
 from celery.app.task import Context
 
 from celery_platform._compat import early_binding
+from celery_platform._core import task_signals
 from celery_platform._core.outcomes import REPLACED
 from celery_platform._results.conditional import ConditionalBackend
 from celery_platform._results.retries import no_retries
@@ -75,6 +76,8 @@ def _store_started(task: Task, task_id: str) -> None:
     except (AttributeError, NotImplementedError):
         logger.debug("The result backend of task %s does not store states", task.name)
     except Exception as error:
+        # After a soft limit, the task does not run.
+        task_signals.raise_recorded()
         logger.warning("Cannot store the STARTED state of task %s[%s]. Running it anyway: %s", task.name, task_id, type(error).__name__)
 
 
