@@ -29,7 +29,7 @@ options:
   custom:
     description:
       - Further C(vhosts), C(permissions) and C(policies), in the same format. Clients declare the other objects of these vhosts.
-      - The global parameter I(mark) records which of them the module created. Only those are removed, and a vhost only if it is empty.
+      - The global parameter I(mark) records which of them the module created. Only those are removed, and a vhost never.
     type: dict
     default: {}
   passwords: {description: A mapping of user names to passwords., type: dict, required: true}
@@ -114,7 +114,7 @@ KEYS = {
 #: What RabbitMQ takes as it is, or not at all (rabbitmq.com/docs/queues: property equivalence).
 FIXED = ("exchanges", "queues")
 #: How ours are removed.
-REMOVED = {"users": "delete_user", "permissions": "clear_permissions", "policies": "clear_policy", "vhosts": "delete_vhost"}
+REMOVED = {"users": "delete_user", "permissions": "clear_permissions", "policies": "clear_policy"}
 #: The same in Erlang, for what rabbitmqctl cannot remove, or not safely: a queue only if it is still empty.
 REMOVED_BY_CODE = {"bindings": programs.REMOVE_BINDINGS, "exchanges": programs.REMOVE_EXCHANGES, "queues": programs.REMOVE_QUEUES}
 CREATOR = {"queues": programs.QUEUE_CREATORS, "exchanges": programs.EXCHANGE_CREATORS}
@@ -264,13 +264,21 @@ def strays(
     return [(kind, key) for kind in REMOVED_BY_CODE for key in sorted(unwanted[kind])], left
 
 
+def _stranded(found: dict[str, Any], vhosts: set[str], cluster: Cluster) -> list[str]:
+    """Return the queues of these vhosts that hold tasks or dead letters, as `vhost/queue`."""
+    auxiliary = (*PERIODIC_SUCCESSES, HELD_INDEX, *layout.DELAY_PROBES.values())
+    queues = {key for key in by_key(found, "queues") if key[0] in vhosts}
+    queues -= {key for key in queues if key[1].startswith(layout.PAUSE_PREFIX) or key[1] in auxiliary}
+    return ["/".join(key) for key, queue in cluster.queues("", queues).items() if not queue["empty"]]
+
+
 class Difference:
     """What a document has that a cluster lacks, and the other way round."""
 
     def __init__(self, found: dict[str, Any], definitions: dict[str, Any], passwords: dict[str, str], mark: str, cluster: Cluster) -> None:
         self.passwords = passwords
         custom = cluster.module.params["custom"]
-        self._record = custom_definitions.Record(custom, found, mark)
+        self._record = custom_definitions.Record(custom, found, mark, {item["name"] for item in definitions["vhosts"]})
         self.clashes = clashes(definitions, found, mark, cluster)
         self.clashes += [f"{title('policies', key)}, which Celery Platform did not create" for key in self._record.clashes]
         #: Queues that are none of ours and stay, and vhosts with what is for earlier clients.
@@ -286,36 +294,36 @@ class Difference:
             self._compare(kind, by_key(wanted, kind), by_key(found, kind))
         # A node that is not running cannot validate anything.
         self.invalid = self._validate(custom, cluster.rabbit) if "rabbit_version" in found else {}
-        users = {item["name"] for item in found["users"] if mark in item["tags"]}
-        removed_users = self._remove("users", definitions, found, lambda key: key[-1] in users)
-        users -= removed_users
-        # The permissions of those have gone with them.
         own = own_vhosts(found, mark)
-        obsolete = self._record.obsolete
-        self._remove("permissions", wanted, found, lambda key: (key[0] in own or ("permissions", *key) in obsolete) and key[-1] in users)
         vhosts = {item["name"] for item in definitions["vhosts"]} & own
-        # People log in as administrators.
-        applications = {item["name"] for item in found["users"] if mark in item["tags"] and "administrator" not in item["tags"]}
-        applications -= self._record.users()
+        self._remove_access(wanted, found, mark, vhosts)
+        if not self.changes and self._record.owned != self._record.stored:
+            self.changes.append(f"change global parameter {mark}")
+        self._remove_strays(definitions, found, mark, vhosts, cluster)
+        #: Queues with messages in the vhosts of applications that were renamed or removed.
+        self.stranded = _stranded(found, own - vhosts, cluster)
+
+    def _remove_access(self, wanted: dict[str, Any], found: dict[str, Any], mark: str, vhosts: set[str]) -> None:
+        """Plan the removal of obsolete users, permissions and policies. `vhosts` are those of the current applications."""
+        own, obsolete = own_vhosts(found, mark), self._record.obsolete
+        users = {item["name"] for item in found["users"] if mark in item["tags"]}
+        # Deleting a user also deletes its permissions.
+        users -= self._remove("users", wanted, found, lambda key: key[-1] in users)
+        self._remove("permissions", wanted, found, lambda key: (key[0] in own or ("permissions", *key) in obsolete) and key[-1] in users)
         self._remove(
             "policies", wanted, found, lambda key: ("policies", *key) in obsolete or (key[0] in vhosts and key[-1].startswith(mark))
         )
-        dropped = {name[1] for name in obsolete if name[0] == "vhosts"} - {item["name"] for item in definitions["vhosts"]}
-        self._kept_vhosts = {vhost for vhost in dropped if self._record.is_in_use(vhost, removed_users)}
-        self._remove("vhosts", wanted, found, lambda key: key[0] in dropped - self._kept_vhosts)
-        self._recorded = self._record.owned | {("vhosts", vhost) for vhost in self._kept_vhosts}
-        if not self.changes and self._recorded != self._record.stored:
-            self.changes.append(f"change global parameter {mark}")
+
+    def _remove_strays(self, definitions: dict[str, Any], found: dict[str, Any], mark: str, vhosts: set[str], cluster: Cluster) -> None:
+        """Plan the removal of obsolete queues, exchanges and bindings in the vhosts of the current applications."""
+        # People log in as administrators.
+        applications = {item["name"] for item in found["users"] if mark in item["tags"] and "administrator" not in item["tags"]}
+        applications -= self._record.users()
         for vhost in sorted(vhosts):
             removed, left = strays(vhost, definitions, found, cluster.queues, partial(cluster.declared_by, applications))
             self.removed += removed
             self.changes += [f"remove {title(*one)}" for one in removed]
             self.left += left
-        #: Queues with messages in the vhosts of applications that were renamed or removed.
-        abandoned = {key for key in by_key(found, "queues") if key[0] in own - vhosts}
-        auxiliary = (*PERIODIC_SUCCESSES, HELD_INDEX, *layout.DELAY_PROBES.values())
-        abandoned -= {key for key in abandoned if key[1].startswith(layout.PAUSE_PREFIX) or key[1] in auxiliary}
-        self.stranded = ["/".join(key) for key, queue in cluster.queues("", abandoned).items() if not queue["empty"]]
 
     def _validate(self, custom: dict[str, list[Item]], rabbit: Rabbit) -> dict[str, list[str]]:
         """Return RabbitMQ's objections to the custom objects that would be imported, by kind."""
@@ -328,9 +336,9 @@ class Difference:
 
     def _apply(self, cluster: Cluster) -> None:
         """Make the changes. New objects are recorded first, so that an interrupted run does not leave them without an owner."""
-        self._record.store(cluster.rabbit, self._record.stored | self._recorded)
+        self._record.store(cluster.rabbit, self._record.stored | self._record.owned)
         cluster.follow(self)
-        self._record.store(cluster.rabbit, self._recorded)
+        self._record.store(cluster.rabbit, self._record.owned)
 
     def _compare(self, kind: str, wanted: dict[Key, Item], found: dict[Key, Item]) -> None:
         for key, item in wanted.items():
@@ -473,8 +481,11 @@ def main() -> None:
         module.warn(
             f"Kept a queue that is not in the inventory, because it may contain tasks (remove it with rabbitmqctl delete_queue): {queue}"
         )
-    for vhost in sorted(difference._kept_vhosts):
-        module.warn(f"Kept a vhost that is not in rabbitmq_vhosts, because it is not empty. To remove it: rabbitmqctl delete_vhost {vhost}")
+    for vhost in difference._record.unlisted_vhosts:
+        module.warn(
+            f"Kept the vhost {vhost}, which has left the inventory. Add it to rabbitmq_vhosts, or delete it with all its messages: "
+            f"rabbitmqctl delete_vhost {vhost}"
+        )
     if difference.stranded:
         module.warn(f"Messages remain in the vhost of an application that is no longer in the inventory: {listed(difference.stranded)}")
     if difference.default_guest:

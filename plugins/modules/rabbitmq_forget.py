@@ -8,6 +8,7 @@ module: rabbitmq_forget
 short_description: Remove obsolete nodes from a RabbitMQ cluster (internal)
 description:
   - A running node is stopped first, as soon as no quorum queue would lose its majority. Run this module on one node only.
+  - Fails if a queue that exists only on these nodes has messages or does not respond. Such a queue is deleted if it is empty.
 options:
   node: {description: The name of the local node., type: str, required: true}
   nodes: {description: The names of all nodes to keep., type: list, elements: str, required: true}
@@ -26,6 +27,8 @@ forgotten:
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..module_utils.host.text import escaped_list
+from ..module_utils.rabbitmq import leaving
 from ..module_utils.rabbitmq.cli import START_TIME, Rabbit, RabbitError
 
 
@@ -42,6 +45,8 @@ def forget(rabbit: Rabbit, node: str, runs: bool) -> None:
         wait = f"rpc:call('{node}', rabbit_upgrade_preparation, await_online_quorum_plus_one, [{START_TIME * 1000}])."
         if (told := rabbit("eval", wait, seconds=START_TIME).strip()) != "true":
             raise RabbitError(f"{node} was not removed from the cluster, because quorum queues would lose their majority ({told})")
+        # Messages may have arrived during the wait.
+        leaving.require_no_messages(rabbit, [node], [other for other in rabbit.cluster()["nodes"] if other != node])
         if (told := rabbit("eval", f"rpc:call('{node}', rabbit, stop, []).").strip()) != "ok":
             raise RabbitError(f"{node} cannot be stopped: {told}")
     rabbit("forget_cluster_node", node)
@@ -66,9 +71,12 @@ def main() -> None:
         fix = "Add their hosts to the group rabbitmq, or remove them with rabbitmqctl forget_cluster_node."
         module.fail_json(msg=f"The cluster has nodes that Celery Platform did not configure: {', '.join(foreign)}. {fix}")
     try:
+        deleted = leaving.require_no_messages(rabbit, forgotten, module.params["nodes"]) if forgotten else []
         for node in forgotten if not module.check_mode else []:
             forget(rabbit, node, node in status["running_nodes"])
             module.warn(f"Removed {node} from the RabbitMQ cluster, because it is no longer in the inventory.")
+        if deleted and not module.check_mode:
+            module.warn(f"Restart the clients of these empty queues, which existed only there: {escaped_list(deleted, leaving.LISTED)}")
     except RabbitError as error:
         module.fail_json(msg=str(error))
     module.exit_json(changed=bool(forgotten), forgotten=forgotten)

@@ -708,12 +708,11 @@ def test_custom_users_vhosts_and_policies_converge(define: Define, control: Cont
     control("set_policy", "--vhost", "billing", "manual", "^x$", '{"max-length": 5}')
     assert define(users, applications, **settings)["changes"] == []
 
-    removed = define([*USERS, {"name": "billing", "tags": []}], applications)["changes"]
+    removed = define([*USERS, {"name": "billing", "tags": []}], applications)
 
-    assert {change for change in removed if "vhost" in change or "policy" in change} == {
-        "remove policy billing/limit",
-        "remove vhost unused",
-    }
+    assert {change for change in removed["changes"] if "vhost" in change or "policy" in change} == {"remove policy billing/limit"}
+    assert {"billing", "unused"} <= set(control("list_vhosts").split())
+    assert "Kept the vhost unused, which has left the inventory" in str(removed["warnings"])
     assert "billing" not in control("list_user_permissions", "billing")
     assert "manual" in control("list_policies", "--vhost", "billing")
     assert all("invoices" in control("list_queues", "--vhost", vhost) for vhost in ("billing", "orders"))

@@ -38,8 +38,8 @@ def names_in(document: Mapping[str, Any]) -> set[Name]:
 class Record:
     """Compares the inventory's objects with a cluster's exported definitions."""
 
-    def __init__(self, wanted: Mapping[str, Any], found: Mapping[str, Any], mark: str) -> None:
-        self._parameter, self._found = mark, found
+    def __init__(self, wanted: Mapping[str, Any], found: Mapping[str, Any], mark: str, application_vhosts: set[str]) -> None:
+        self._parameter = mark
         value = next((item["value"] for item in found.get("global_parameters", ()) if item["name"] == mark), ())
         # RabbitMQ 3.10 exports a mapping as a list of pairs.
         self.stored = names_in(dict(value))
@@ -47,19 +47,15 @@ class Record:
         foreign = (needed & present) - self.stored
         #: Policies that someone else created. An existing vhost is shared, and a managed user's permissions follow the inventory.
         self.clashes = sorted(name[1:] for name in foreign if name[0] == "policies")
-        #: The objects that the role owns and still needs.
-        self.owned = needed - {name for name in foreign if name[0] == "vhosts"}
         self.obsolete = (self.stored & present) - needed
+        #: A vhost is never deleted, because clients can put messages into it at any time. It stays in the record, to be reported.
+        self.unlisted_vhosts = sorted(name[1] for name in self.obsolete if name[0] == "vhosts" and name[1] not in application_vhosts)
+        #: The objects that the role has created and keeps.
+        self.owned = needed - {name for name in foreign if name[0] == "vhosts"} | {("vhosts", name) for name in self.unlisted_vhosts}
 
     def users(self) -> set[str]:
         """Return the users that have or had freely defined permissions."""
         return {name[2] for name in self.stored | self.owned if name[0] == "permissions"}
-
-    def is_in_use(self, vhost: str, removed_users: set[str]) -> bool:
-        """Return whether a vhost contains anything apart from obsolete objects. Deleting it would destroy that."""
-        others = names_in(self._found) - self.obsolete - {("permissions", vhost, user) for user in removed_users} - {("vhosts", vhost)}
-        declared = (item for kind in ("queues", "exchanges", "parameters") for item in self._found[kind])
-        return any(name[1] == vhost for name in others) or any(item["vhost"] == vhost for item in declared)
 
     def store(self, rabbit: Rabbit, names: set[Name]) -> None:
         """Replace the record. Raises RabbitError if the node refuses."""
