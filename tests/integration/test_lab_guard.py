@@ -90,9 +90,10 @@ def test_lab_starts_with_names_that_do_not_resolve_yet(run, tmp_path):
         ({"host_vars/app1.yml": f"ansible_host: {REAL}"}, f"would reach the lab host app1 at {REAL}"),
         ({"group_vars/all.yml": f"ansible_ssh_extra_args: -o HostName={REAL}"}, f"would reach the lab host app1 at {REAL}"),
         ({"group_vars/all.yml": "ansible_ssh_common_args: -J bastion.real.invalid"}, "through a jump host"),
+        ({"group_vars/all.yml": f"ansible_ssh_common_args: -o ProxyCommand='nc {REAL} %p'"}, "through a jump host"),
         ({"hosts.yml": REAL_HOSTS}, "lab.yml redirects app1 to a lab"),
     ],
-    ids=["host_vars", "ssh option", "jump host", "former lab"],
+    ids=["host_vars", "ssh option", "jump host", "proxy command", "former lab"],
 )
 def test_deploy_stops_before_it_confuses_a_lab_host_and_a_real_host(run, files, problem):
     status, output = run({"hosts.yml": HOSTS, "lab.yml": ADDRESSES} | files, "ansible-playbook", "playbooks/preflight.yml")
@@ -117,6 +118,14 @@ def test_lab_does_not_look_for_former_hosts_among_real_ones(run):
     status, output = run(files, "ansible-playbook", "playbooks/hosts.yml")
 
     assert (status, "Check for hosts that have left their groups" in output) == (0, True), output
+
+
+def test_lab_host_may_be_the_jump_host(run):
+    files = {"hosts.yml": HOSTS, "lab.yml": ADDRESSES, "group_vars/all.yml": f"ansible_ssh_common_args: -J root@{LAB}"}
+
+    status, output = run(files, "ansible-playbook", "playbooks/_groups.yml")
+
+    assert status == 0, output
 
 
 def test_group_of_real_machines_may_be_named_lab(run):

@@ -275,6 +275,11 @@ def test_a_dump_is_encrypted_and_a_disk_that_is_too_small_refused(
     opened = subprocess.run(["age", "--decrypt", "--identity", key, dest], capture_output=True, check=True)
     assert opened.stdout.startswith(b"REDIS")
 
+    saved = dest.read_bytes()
+    with pytest.raises(OSError, match="onnect"):
+        redis_dump.dump(servers[0] | {"port": free_port()}, client, str(dest), [key.with_suffix(".pub").read_text().strip()])
+    assert dest.read_bytes() == saved
+
     dest.unlink()
     with pytest.raises(OSError, match="recipient"):
         redis_dump.dump(servers[0], client, str(dest), ["nobody"])

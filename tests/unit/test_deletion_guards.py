@@ -1,0 +1,120 @@
+"""Decisions that precede the deletion of a broker's data. The lab scenarios run these operations, but CI meets few of their refusals."""
+
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.cli import RabbitError
+from ansible_collections.celery_platform.stack.plugins.module_utils.releases import uninstall
+from ansible_collections.celery_platform.stack.plugins.modules import (
+    _uninstall,
+    rabbitmq_forget,
+    rabbitmq_join,
+    rabbitmq_retire,
+    redis_seed,
+)
+
+ONE, TWO, THREE = "rabbit@one", "rabbit@two", "rabbit@three"
+CLUSTER = {name: {"running": True, "nodes": [ONE, TWO]} for name in (ONE, TWO)}
+
+
+@pytest.mark.parametrize(
+    ("change", "is_removed"),
+    [
+        ({}, True),
+        ({"is_managed": False}, False),
+        ({"is_adopted": True}, False),
+        ({"cookie": "of another cluster"}, False),
+        ({"cluster": [ONE, TWO, THREE]}, False),
+        ({"stored": [THREE]}, False),
+    ],
+    ids=str,
+)
+def test_only_a_forgotten_node_of_the_deployment_is_retired(tmp_path, monkeypatch, change, is_removed):
+    state = {"is_managed": True, "is_adopted": False, "cookie": "cookie", "cluster": [ONE, TWO], "stored": [ONE, TWO, THREE]} | change
+    (tmp_path / "cookie").write_text(state["cookie"])
+    host = SimpleNamespace(node=THREE, directory="/data", is_adopted=lambda: state["is_adopted"], stored_cluster=lambda: state["stored"])
+    monkeypatch.setattr(rabbitmq_retire, "Installation", lambda _: host)
+    monkeypatch.setattr(rabbitmq_retire, "is_managed", lambda _: state["is_managed"])
+    options, systemd = {"cluster": state["cluster"], "cookie": "cookie", "cookie_file": str(tmp_path / "cookie"), "files": []}, Mock()
+
+    rabbitmq_retire.retire(Mock(params=options), systemd)
+
+    assert systemd.remove.called is is_removed
+
+
+def test_node_with_data_does_not_join_a_cluster():
+    known = CLUSTER | {THREE: {"running": True, "nodes": [THREE]}}
+
+    assert rabbitmq_join.target_of(Mock(node=THREE, holds_anything=lambda: False), list(known), known) == ONE
+    with pytest.raises(RabbitError, match="would lose its users, vhosts or queues"):
+        rabbitmq_join.target_of(Mock(node=THREE, holds_anything=lambda: True), list(known), known)
+
+
+@pytest.mark.parametrize(
+    ("error", "former_cluster", "is_reset"),
+    [("inconsistent_cluster", ONE, True), ("inconsistent_cluster", "rabbit@elsewhere", False), ("timeout", ONE, False)],
+)
+def test_node_is_reset_only_if_the_inventorys_cluster_has_forgotten_it(error, former_cluster, is_reset):
+    rabbit = Mock(node=THREE, side_effect=[RabbitError(error), f"{{[{former_cluster},{THREE}]}}", "", RabbitError("the second start")])
+
+    with pytest.raises(RabbitError):
+        rabbitmq_join.resume(rabbit, CLUSTER)
+
+    assert (("force_reset",) in [call.args for call in rabbit.call_args_list]) is is_reset
+
+
+def test_node_that_a_quorum_queue_needs_is_not_stopped():
+    rabbit = Mock(return_value="false\n")
+
+    with pytest.raises(RabbitError, match="would lose their majority"):
+        rabbitmq_forget.forget(rabbit, THREE, True)
+
+    assert rabbit.call_count == 1
+
+
+@pytest.mark.parametrize(("roles", "reason"), [({}, "no Redis server responds"), ({"a:1": "master", "b:1": "master"}, "ambiguous")])
+def test_new_redis_follows_no_guessed_master(monkeypatch, roles, reason):
+    """A replica discards its data for those of its master."""
+    monkeypatch.setattr(redis_seed, "roles", lambda *_: roles)
+
+    with pytest.raises(LookupError, match=reason):
+        redis_seed.find_master({"sentinels": [], "master_name": "", "server": {}, "nodes": ["a:1", "b:1"], "first": "", "itself": "c:1"})
+
+
+@pytest.fixture
+def remove(tmp_path, monkeypatch):
+    """Return a function that uninstalls a host with one service, its data and a key, and returns which of the two would be deleted."""
+    unit, data, key = "redis-server.service", tmp_path / "data", tmp_path / "key"
+    for path in (data, key, tmp_path / "installed"):
+        path.touch()
+    monkeypatch.setattr(uninstall, "DATA", {unit: [str(data)]})
+    monkeypatch.setattr(uninstall, "is_managed", lambda *_: True)
+    monkeypatch.setattr(uninstall, "units", lambda _: [unit])
+    monkeypatch.setattr(uninstall, "installed_record", lambda _: f"{tmp_path}/installed")
+    monkeypatch.setattr(uninstall, "takeover_record", lambda _: f"{tmp_path}/taken over")
+
+    def run(purge):
+        systemd = Mock(removed=[])
+        monkeypatch.setattr(_uninstall, "Systemd", lambda _: systemd)
+        _uninstall.Removal(Mock(params={"homes": {}, "certificates": [str(key)], "purge": purge}, check_mode=True)).run()
+        return [path.name for path in (data, key) if str(path) in str(systemd.mock_calls)]
+
+    return run
+
+
+def test_uninstall_deletes_data_only_with_purge(remove):
+    assert remove(purge=False) == ["key"]
+    assert remove(purge=True) == ["data", "key"]
+
+
+def test_purge_keeps_the_data_of_a_service_of_unknown_origin(remove, tmp_path):
+    (tmp_path / "installed").unlink()
+
+    assert remove(purge=True) == ["key"]
+
+
+def test_purge_keeps_the_data_and_the_key_of_a_service_that_was_taken_over(remove, tmp_path):
+    (tmp_path / "taken over").touch()
+
+    assert remove(purge=True) == []
