@@ -16,7 +16,6 @@ plugin_routing:
     _rabbitmq_repair: *agent
     _reach: *agent
     _redis_repair: *agent
-    _redis_takeover_info: *agent
     _resolve_names: *agent
     _test_alert: *agent
     _uninstall: *agent

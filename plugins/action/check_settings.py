@@ -104,6 +104,8 @@ GROUP_VARIABLES |= {"prometheus_group": "monitoring"}
 #: Groups whose hosts look at applications, and those whose hosts have one.
 WATCHING = {"celery_flower", "monitoring"}
 RUNNING = {"celery_worker", "celery_beat", "celery_producer"}
+#: Without a host in the group rabbitmq, nothing reads these, so they may have the format of another role.
+_ONLY_FOR_RABBITMQ = ("rabbitmq_vhosts", "rabbitmq_policies")
 #: Names of hosts, which become labels, file names and parts of patterns.
 HOST_NAME = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9])?")
 #: Stands for a value that cannot be told yet.
@@ -278,8 +280,9 @@ class ActionModule(ActionBase):
     def _misfits(self, roles: Sequence[str]) -> Iterator[str]:
         """Yield which variables of the inventory are of the wrong type, of whichever role: others are made of them."""
         needed = set(itertools.chain(*map(role_options, roles)))
+        of_other_roles = () if self._vars["groups"].get("rabbitmq") else _ONLY_FOR_RABBITMQ
         # An earlier play's variable is left only under its alias.
-        for name in sorted(settings_among(self._inventory_names()) & self._vars.keys()):
+        for name in sorted(settings_among(self._inventory_names()).difference(of_other_roles) & self._vars.keys()):
             try:
                 value = self._templar.template(self._vars[name])
             except AnsibleError as error:
@@ -306,8 +309,8 @@ class ActionModule(ActionBase):
             if what.startswith("is a string, not"):
                 example = NEVER_TEXT[option["type"]][1]
                 allowed = f"{allowed.rstrip('.')}. In an INI inventory, use Python syntax ({example}). With -e, use JSON"
-            if "choices" in option and has_alias(name) and PREFIX + name not in self._vars:
-                allowed += f". If another role uses this name, keep it and also set {PREFIX}{name}"
+            if ("choices" in option or name in _ONLY_FOR_RABBITMQ) and has_alias(name) and PREFIX + name not in self._vars:
+                allowed = f"{allowed.rstrip('.')}. If another role uses this name, keep it and also set {PREFIX}{name}"
             yield self._problem(name, what, allowed)
 
     def _problems(self, role: str) -> Iterator[str]:
@@ -616,7 +619,7 @@ class ActionModule(ActionBase):
             return f"a secret value. Run `{command('secrets')}` to generate missing secrets"
         if "choices" in option:
             return "one of " + ", ".join(str(choice) for choice in option["choices"])
-        return str(option.get("description", "see docs/reference/settings.md"))
+        return re.sub(r"\bC\((.*?)\)", r"\1", str(option.get("description", "see docs/reference/settings.md")))
 
     def _problem(self, name: str, what: str, allowed: str, set_by: str = "", file: str = "") -> str:
         """Return one problem as the operator reads it."""

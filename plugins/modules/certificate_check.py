@@ -11,8 +11,8 @@ DOCUMENTATION = r"""
 module: certificate_check
 short_description: Test a certificate, its key and its CA in a TLS handshake (internal)
 description:
-  - Performs TLS handshakes in memory, with the TLS library and default settings of the host's Python. Requires only Python, changes
-    nothing, and never returns the key.
+  - Performs TLS handshakes in memory, with the TLS library of the host's Python and the rules of the brokers. Requires only Python,
+    changes nothing, and never returns the key.
 options:
   certificate:
     description: The certificate file, including any intermediate certificates.
@@ -35,7 +35,9 @@ options:
     description: Group that must be able to read the key. Not checked if unset.
     type: str
   purposes:
-    description: The extended key usages that the certificate must allow. If empty, either of the two is enough.
+    description: >-
+      The extended key usages that the certificate must allow. Without any, either of the two is enough. C(loadedByRabbitmq) and
+      C(verifiedByRabbitmq) add the rules of Erlang.
     type: list
     elements: str
     default: [serverAuth, clientAuth]
@@ -65,6 +67,10 @@ lacks:
   returned: always
   type: list
   elements: str
+strict_error:
+  description: Why the default settings of Python 3.13 refuse a certificate that the brokers accept, or ''.
+  returned: always
+  type: str
 days_left:
   description: Whole days until the certificate expires. Unset if it is unknown or the certificate has expired.
   returned: always
@@ -82,7 +88,7 @@ shown:
   returned: always
   type: bool
 content:
-  description: The certificate as text, '' if there is none.
+  description: The PEM certificates of the file, '' if there are none.
   returned: always
   type: str
 client:

@@ -103,11 +103,12 @@ from ..module_utils.host.text import printable
 from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.migration import plain_control, plain_rabbitmq
 from ..module_utils.migration.plain_celery import MOST_NAMES, SOURCE, Contents, Source, counted, listed, shown
-from ..module_utils.migration.plain_redis import PlainRedis, client_uses, log_in, other_clients
+from ..module_utils.migration.plain_redis import PlainRedis, client_uses, log_in
 from ..module_utils.migration.plain_selection import Selection
 from ..module_utils.rabbitmq.cli import RabbitError
 from ..module_utils.redis.acl import live_users
 from ..module_utils.redis.client import RedisError
+from ..module_utils.redis.lockouts import other_clients
 from ..module_utils.redis.survey import PAGE
 from ..module_utils.redis.takeover import administrator_passwords
 from ..module_utils.storage.storage_rules import BROKERS, ENCRYPTION

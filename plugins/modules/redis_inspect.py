@@ -15,9 +15,13 @@ options:
     elements: path, required: true}
   users: {description: Names of the inventory's users., type: list, elements: str, default: []}
   bind: {description: Addresses that Redis is to listen on., type: list, elements: str, default: []}
+  requires_certificate: {description: Whether clients will need a certificate for TLS., type: bool, default: true}
+  own_users: {description: Users whose clients get their settings from the deploy., type: list, elements: str, default: []}
+  settings: {description: "The new values of other settings, for the report of a takeover.", type: dict, default: {}}
+  keep_default_login: {description: Whether the old password of C(default) stays valid after a takeover., type: bool, default: true}
   maxmemory: {description: "The memory limit, as redis.conf writes sizes.", type: str, default: "0"}
   replicated: {description: Whether the inventory has several Redis hosts., type: bool, default: false}
-  cache: {description: "The cache that the inventory asks for: service, config, acl.", type: dict}
+  cache: {description: "The cache that the inventory asks for: service, port, config, acl.", type: dict}
 extends_documentation_fragment: celery_platform.stack.redis_server
 author: Celery Platform
 """
@@ -33,6 +37,9 @@ takeover: {description: Whether the server does not run with the role's configur
 replication_user: {description: "The user that this host replicates as, or an empty string.",
   returned: when the configuration is readable, type: str}
 overcommit: {description: "Values of vm.overcommit_memory in sysctl's files, by path.", returned: always, type: dict}
+report: {description: "The effects on the connected clients, and all effects of a takeover.", returned: if Redis runs, type: list}
+refusals: {description: The locked-out clients that are not among I(own_users)., returned: if Redis runs, type: list}
+lost_connections: {description: "Both ends, the database and the reason of each.", returned: before a takeover, type: list}
 obstacles: {description: "Reasons to refuse the run, each with C(found) and C(fix).", returned: always, type: list}
 """
 

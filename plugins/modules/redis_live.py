@@ -53,12 +53,12 @@ strangers:
 
 import os
 import re
-import ssl
 import time
 
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.host import safe_paths, systemctl
+from ..module_utils.host.certificate_fields import certificates_in, first_block
 from ..module_utils.host.systemd_units import Systemd, UnitError
 from ..module_utils.host.transactions import Transaction
 from ..module_utils.host.unlogged_module import UnloggedModule
@@ -98,9 +98,7 @@ class Live:
         """Tell whether the server shows another certificate than the one in the file."""
         if not self.client.encrypted:
             return False
-        with open(self.server["tls"]["certificate"]) as file:
-            wanted = ssl.PEM_cert_to_DER_cert(file.read().partition(END)[0] + END)
-        return self.client.certificate() != wanted
+        return self.client.certificate() != first_block(certificates_in(self.server["tls"]["certificate"]), "CERTIFICATE")
 
     def settings(self) -> None:
         """Change the settings of a Redis."""

@@ -46,7 +46,7 @@ from ..module_utils.host.systemd_units import Systemd
 from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.redis.acl import Record, Users, divide, generated, is_own, live_users, parse_users, render, users_in
 from ..module_utils.redis.client import SERVER, Client, RedisError, aof_manifest, configuration, connect, settings_of, words_of, write_file
-from ..module_utils.redis.health import LOCKED_OUT, Health, degradation, diagnose
+from ..module_utils.redis.health import LOCKED_OUT, Health, as_configured, degradation, diagnose
 from ..module_utils.redis.takeover import DATA_TIME, WILDCARDS, Existing, administrator_passwords, is_running, wait_for_rewrite
 from ..module_utils.redis.trial import Rejected, private_server
 
@@ -70,8 +70,9 @@ class Preparation:
         self.managed = systemd.manages(self.service)
         self.takeover = bool(self.arguments["base"]) and (not self.managed or bool(self.record.takeover))
         self.present = settings_of(configuration(self.arguments["config"], lenient=True))
+        self._running_server = as_configured(self.server, self.present)
         deployed = self.managed and not self.takeover
-        health = diagnose(systemd, self._running_server(), wait=not self.check) if deployed else Health()
+        health = diagnose(systemd, self._running_server, wait=not self.check) if deployed else Health()
         self._rebinds = False
         if health.fault and (moved := self._at_previous_address(systemd)):
             self._rebinds = not self.is_sentinel
@@ -82,27 +83,19 @@ class Preparation:
         self.degraded = degradation(health.client) if health.client and not self.is_sentinel else ""
         self.changed = self.state_removed = False
 
-    def _running_server(self) -> dict[str, Any]:
-        """Return how to reach the server before this run disables TLS or changes the cache's port."""
-        names = {"ca": "tls-ca-cert-file", "certificate": "tls-cert-file", "key": "tls-key-file"}
-        tls = {key: self.present[name] for key, name in names.items()} if set(names.values()) <= set(self.present) else {}
-        port = self.present.get("tls-port" if tls else "port", "")
-        moved = {"port": int(port)} if port.isdecimal() and 0 < int(port) < 65536 else {}
-        return {**self.server, "tls": self.server["tls"] or tls, **moved}
-
     def _at_previous_address(self, systemd: Systemd) -> Client | None:
         """Return a connection to a healthy server that does not listen on the inventory's address yet."""
         binds = [WILDCARDS.get(address, address) for address in self.present.get("bind", "").split() if not address.startswith("-")]
         if not binds or self.server["address"] in binds:
             return None
-        health = diagnose(systemd, self._running_server() | {"address": binds[0]}, wait=False)
+        health = diagnose(systemd, self._running_server | {"address": binds[0]}, wait=False)
         return None if health.fault else health.client
 
     def _connect(self) -> Client | None:
         if self.takeover and not self.managed and not self.is_sentinel:
             return self.existing.log_in(self.server, DATA_TIME)
         with suppress(OSError, RedisError):
-            return connect(self._running_server(), timeout=30)
+            return connect(self._running_server, timeout=30)
         return self.existing.log_in(self.server, DATA_TIME) if self.takeover and not self.is_sentinel else None
 
     def run(self) -> None:
@@ -272,14 +265,10 @@ class Preparation:
             write_file(self.arguments["state"], "", (account.pw_uid, account.pw_gid))
 
     def differences(self) -> list[str]:
-        """Return a warning that names what a takeover changes for existing clients."""
+        """Return the warning about a takeover. The preflight has reported its effects on the clients of a Redis."""
         if self.is_sentinel:
             return [f"Taking over {self.service}: it stops monitoring {', '.join(watched_masters(self.arguments['base'])) or 'nothing'}."]
-        old = self.client.pairs("CONFIG", "GET", "*") if self.client else self.existing.settings
-        new = {words[0]: " ".join(words[1:]) for words in (words_of(line) for line in self.new_lines() if line[:1].isalpha())}
-        names = [name for name in ("bind", "tls-port", "maxmemory-policy", "save") if name in new and old.get(name) != new[name]]
-        changes = "".join(f'; {name} changes from "{old.get(name, "its default")}" to "{new[name]}"' for name in names)
-        return [f"Taking over {self.service}: it is restarted{changes}."]
+        return [f"Taking over {self.service}: it is restarted."]
 
     def store_users(self, text: str, wanted: set[str], obsolete: set[str], others: Users) -> None:
         """Write the ACL file and its record, and delete the managed users that have left the inventory."""

@@ -38,6 +38,7 @@ NEVER_TEXT = {"bool": ("true or false", "True"), "list": ("a list", '["a"]'), "d
 NEVER_CONVERTED: dict[str, Any] = {"list": bool | int | float, "str": Mapping | list | tuple, "path": Mapping | list | tuple}
 #: What is set on the command line, where `-e name=true` is text. Roles read them as `name | bool`.
 SWITCHES = {"pki_next_ca", "pki_replace", "rabbitmq_upgrade", "site_disposable_controller", "site_reuse_secrets", "migrate_sure"}
+SWITCHES |= {"redis_allow_lockout"}
 #: Lists that are only passed to modules, which split text at commas.
 COMMA_SEPARATED = {"migrate_units", "migrate_ignore_units", "migrate_queues", "migrate_ignore_queues"}
 #: Variables for which null means the empty string.

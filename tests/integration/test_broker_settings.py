@@ -79,7 +79,8 @@ def test_own_certificate_needs_only_the_names_and_purposes_in_use(tmp_path, grou
     inventory = alone(tmp_path, {group: hosts, "pki": hosts}, **OWN_CA, **settings)
 
     assert inventory.value("__pki.required_names") == ["mq.example.org", *names]
-    assert inventory.value("__pki.purposes") == {"host": ["serverAuth", *["clientAuth"] * needs_client], "client": []}
+    of_rabbitmq = ["loadedByRabbitmq", *["verifiedByRabbitmq"] * needs_client] if group == "rabbitmq" else []
+    assert inventory.value("__pki.purposes") == {"host": ["serverAuth", *["clientAuth"] * needs_client, *of_rabbitmq], "client": []}
 
 
 @pytest.mark.parametrize(

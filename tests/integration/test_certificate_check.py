@@ -116,7 +116,10 @@ def test_only_the_required_purposes_are_checked(files: Files, usage, own: str, o
 def test_a_key_of_another_certificate_is_told(files: Files) -> None:
     files.key.write_bytes(AUTHORITY.issue(NAMES).key)
 
-    assert files.check() == ({"key": f"{files.key} does not match the certificate {files.certificate}"}, None)
+    assert files.check() == (
+        {"key": f"{files.key} does not match the first certificate in {files.certificate}, which must be the host's own"},
+        None,
+    )
 
 
 @pytest.mark.parametrize("name", ["ca", "certificate", "key"])
@@ -132,7 +135,7 @@ def test_a_file_that_holds_something_else_is_told(files: Files, name: str) -> No
     getattr(files, name).write_text("-----BEGIN NOTHING-----\n")
     problems, days_left = files.check()
 
-    assert list(problems) == ["ca" if name == "ca" else "certificate"]
+    assert list(problems) == [name]
     assert days_left is None
 
 

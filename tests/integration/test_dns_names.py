@@ -5,7 +5,7 @@ import re
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.addresses import resolve
 
-from support.preflight import MAIN, PROBE, SECRET, Site
+from support.preflight import MAIN, PROBE, SECRET, VAULT, Site
 
 HOSTS = ("one", "two", "three")
 ANSWERS = {f"{host}.shop.invalid": [f"192.0.2.{number}"] for number, host in enumerate(HOSTS, 1)}
@@ -51,11 +51,21 @@ def test_rabbitmq_metrics_follow_the_listeners_behind_nat(named):
     assert "prometheus.ssl.ip = 0.0.0.0\n" in site.render("rabbitmq/templates/rabbitmq.conf.j2")
 
 
-@pytest.mark.parametrize(("address", "bind"), [("192.0.2.1", OWN), ("fd00::1", "fd00::1")])
-def test_redis_keeps_a_name_unless_it_has_only_ipv6_addresses(named, address, bind):
-    site = named({OWN: [address]}, own=[address])
+@pytest.mark.parametrize("addresses", [["192.0.2.1"], ["fd00::1"], ["192.0.2.1", "fd00::1"]])
+def test_no_server_listens_on_a_name(named, addresses):
+    groups = dict.fromkeys(("redis", "redis_sentinel", "pki", "monitoring"), HOSTS)
+    site = named({OWN: addresses}, own=addresses, groups=groups, monitoring_proxy_bind=[OWN], redis_exporter_password=SECRET, **VAULT)
+    endpoints = [f"[{address}]" if ":" in address else address for address in addresses]
 
-    assert site.value("[__redis.binds, __redis_sentinel.binds]") == [["127.0.0.1", bind]] * 2
+    for template in (
+        "redis/templates/celery-platform.conf.j2",
+        "redis/templates/celery-platform-cache.conf.j2",
+        "redis_sentinel/templates/celery-platform-sentinel.conf.j2",
+    ):
+        assert re.findall("^bind (.*)", site.render(template).replace('"', ""), re.MULTILINE) == [" ".join(["127.0.0.1", *addresses])]
+    for exporter in ("node.conf", "sentinel.service"):
+        assert re.findall(r'listen-address="?(\S+):\d+', site.render(f"exporters/templates/{exporter}.j2")) == endpoints[:1]
+    assert re.findall(r'listen "?(\S+):443', site.render("monitoring_proxy/templates/nginx.conf.j2")) == endpoints
 
 
 def test_firewall_admits_the_addresses_that_the_host_has_resolved(named):

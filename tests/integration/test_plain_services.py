@@ -7,7 +7,6 @@ import sys
 from types import SimpleNamespace
 
 import pytest
-import redis
 from ansible_collections.celery_platform.stack.plugins.module_utils.migration import (
     plain_control,
     plain_cutover,
@@ -18,7 +17,6 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.migration.pl
 from ansible_collections.celery_platform.stack.plugins.module_utils.migration.plain_processes import Process, ServiceError, Table
 from ansible_collections.celery_platform.stack.plugins.module_utils.migration.plain_redis import client_uses
 from ansible_collections.celery_platform.stack.plugins.module_utils.migration.plain_selection import Selection
-from ansible_collections.celery_platform.stack.plugins.modules._redis_takeover_info import Preview
 
 from support.brokers import lasting_redis, rabbitmq, rabbitmq_node
 from support.plain_celery import PlainCelery
@@ -277,35 +275,6 @@ def test_running_unit_must_be_restartable(monkeypatch, start, stop):
 
     assert bool(unit.obstacle([Process(1, PLAIN.split())])) == ("no" in (start, stop))
     assert unit.obstacle([]) == ""
-
-
-def test_takeover_preview_names_eviction_and_locked_out_clients(tmp_path, port):
-    (base := tmp_path / "host.conf").write_text(f"bind 127.0.0.1\nport {port}\n")
-    cache = redis.Redis("127.0.0.1", port, db=2)
-    cache.config_set("maxmemory-policy", "allkeys-lru")
-    cache.set("page", "x")
-    server = {"address": "127.0.0.1", "port": port, "passwords": ["new"], "tls": {}}
-    worker = {
-        "name": "celery.service",
-        "host": "app1",
-        "processes": [{"connections": [[cache.client_info()["addr"], f"127.0.0.1:{port}"]]}],
-    }
-    options = {"base": str(base), "server": server, "bind": ["127.0.0.1"], "settings": {}, "keep_default_login": True, "services": [worker]}
-
-    report = "\n".join(Preview(options).report())
-    assert "Eviction ends" in report
-    assert "Database 2 keeps its 1 key.\n  1 client of the user default at 127.0.0.1 will be locked out" in report
-    assert "celery.service on app1 would be locked out of Redis database 2" in next(Preview(options).problems())
-
-    cache.config_set("requirepass", "old")
-    base.write_text(base.read_text() + "requirepass old\n")
-    assert "locked out" not in "\n".join(Preview(options).report())
-    for change, reason in (
-        ({"bind": ["127.0.0.2"]}, "redis_bind"),
-        ({"server": server | {"port": 1}}, "redis_port"),
-        ({"keep_default_login": False}, "redis_requirepass"),
-    ):
-        assert reason in next(Preview(options | change).problems())
 
 
 @only_in_test_all

@@ -258,9 +258,14 @@ def test_migration_preview_lists_the_steps_in_order():
 
 
 def test_migration_is_refused_for_the_problems_of_all_hosts():
-    assert migrate.guard({}, plan=migration(), surveys={"app": {"problems": []}}, redis={"data": SKIPPED}) == {}
-    with pytest.raises(RefusedError, match=r"any host\.\n- pickle\n- no login$"):
-        migrate.guard({}, plan=migration(), surveys={"app": {"problems": ["pickle"]}}, redis={"data": {"problems": ["no login"]}})
+    given = {"plan": migration(), "services": [{"name": "celery", "host": "app", "processes": [{"connections": [["a:1", "b:2"]]}]}]}
+    of_another, of_service = ({"redis_setup": {"lost_connections": [[local, "b:2", "0", "of TLS"]]}} for local in ("a:9", "a:1"))
+
+    assert migrate.guard({}, **given, surveys={"app": {"problems": []}}, probes={"app": SKIPPED, "data": of_another}) == {}
+    with pytest.raises(
+        RefusedError, match=r"any host\.\n- pickle\n- celery on app would be locked out of Redis database 0, because of TLS"
+    ):
+        migrate.guard({}, **given, surveys={"app": {"problems": ["pickle"]}}, probes={"data": of_service})
 
 
 @pytest.mark.parametrize(

@@ -22,18 +22,6 @@
   run_once: true
   register: __migrate_switch
 
-- name: Read the clients of the existing Redis
-  celery_platform.stack._redis_takeover_info:
-    server: "{{ __redis.server }}"
-    base: "{{ __redis.base }}"
-    bind: "{{ [redis_bind] | flatten }}"
-    settings: "{{ {'maxmemory': redis_maxmemory, 'appendfsync': redis_appendfsync} | combine(redis_settings) }}"
-    keep_default_login: "{{ redis_keep_default_login }}"
-    services: "{{ __migrate_switch.services }}"
-  become: true
-  when: "'redis' in __probe.in_use | default([])"
-  register: __migrate_redis
-
 - name: Show the old deployment
   ansible.builtin.debug:
     msg: "{{ __plain.report | join('\n') }}"
@@ -58,7 +46,7 @@
       packages: "{{ __probe.missing_packages | default([]) }}"
       in_use: "{{ __probe.in_use | list }}"
       effects: "{{ __site_takeover_effects }}"
-      redis_report: "{{ __migrate_redis.report | default([]) }}"
+      redis_report: "{{ __redis.setup.report | default([]) }}"
       firewall: "{{ firewall_state == 'present' }}"
       producer: "{{ 'celery_producer' in group_names }}"
       restarts_producers: "{{ 'celery_producer' in group_names and celery_producer_restart }}"
@@ -76,6 +64,6 @@
   celery_platform.stack._operation:
     name: migrate
     call: migrate.guard
-    facts: {plan: "{{ __migrate }}"}
-    by_host: {surveys: __plain, redis: __migrate_redis}
+    facts: {plan: "{{ __migrate }}", services: "{{ __migrate_switch.services }}"}
+    by_host: {surveys: __plain, probes: __common_probe}
   run_once: true

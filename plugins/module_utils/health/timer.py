@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import ssl
 import sys
 import time
 from collections.abc import Iterable, Sequence
@@ -16,6 +15,7 @@ from typing import Any
 
 from ..formats.receivers import Receiver
 from ..host.checks_layout import TEST_ANSWER, TEST_REQUEST
+from ..host.tls_handshake import client_context
 from . import rabbitmq, survey, units
 from .expected import Expected, Outcome
 from .findings import Finding, distinct
@@ -58,7 +58,7 @@ def _check_units(expected: Expected) -> Outcome:
 
 def _check_monitor(expected: Expected, monitor: str, url: str) -> Outcome:
     try:
-        context = ssl.create_default_context(cafile=expected.pki["ca"])
+        context = client_context(expected.pki["ca"])
         context.load_cert_chain(expected.pki["client_certificate"], expected.pki["client_key"], password=lambda: "")
         metrics = read_metrics(f"{url}?collect[]=textfile&collect[]=time", context)
         # Both times are from the monitoring host's clock.

@@ -1,9 +1,18 @@
-"""Name resolution on a host."""
+"""Names and addresses on a host."""
 
 from __future__ import annotations
 
 import ipaddress
 import socket
+from contextlib import suppress
+
+
+def endpoint(address: str, port: int | str) -> str:
+    """Return `address:port` in one spelling for the kernel, Redis and RabbitMQ."""
+    with suppress(ValueError):
+        parsed = ipaddress.ip_address(address.strip("[]"))
+        address = str(getattr(parsed, "ipv4_mapped", None) or parsed)
+    return f"{address}:{port}"
 
 
 def resolve(name: str) -> list[str]:

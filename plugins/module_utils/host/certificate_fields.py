@@ -5,12 +5,19 @@ from __future__ import annotations
 import base64
 import hashlib
 import re
+from pathlib import Path
 
 #: Positions in a certificate, after its optional version (RFC 5280, 4.1).
 ISSUER = 2
 SUBJECT = 4
 PUBLIC_KEY = 5
 VERSION_TAG = 0xA0
+
+
+def certificates_in(path: str | Path) -> str:
+    """Return the PEM certificates of a file, without the key or the text in any encoding that it may also hold. Raises OSError."""
+    blocks = re.findall(rb"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]*-----END CERTIFICATE-----", Path(path).read_bytes())
+    return "".join(f"{block.decode()}\n" for block in blocks)
 
 
 def first_block(text: str, label: str) -> bytes:

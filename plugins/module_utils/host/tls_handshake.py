@@ -4,10 +4,18 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any
 
 #: Turns of client and server after which a handshake has ended; TLS 1.2 needs three (RFC 5246, 7.3), TLS 1.3 two.
 ROUNDS = 10
+
+
+def client_context(ca: str | Path) -> ssl.SSLContext:
+    """Return a client's context that verifies as the brokers do, without the strict checks of RFC 5280 that Python 3.13 adds."""
+    context = ssl.create_default_context(cafile=ca)
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
 
 
 def handshake(server: ssl.SSLContext, client: ssl.SSLContext, name: str | None) -> dict[str, Any]:
@@ -42,7 +50,7 @@ def reason(error: ssl.SSLError) -> str:
 def require_valid_certificate(files: Mapping[str, str]) -> None:
     """Raise OSError unless the files `ca`, `certificate` and `key` work. A restart with invalid files would only disconnect clients."""
     try:
-        server, client = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.create_default_context(cafile=files["ca"])
+        server, client = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), client_context(files["ca"])
         server.load_cert_chain(files["certificate"], files["key"], password=lambda: "")
         client.check_hostname = False
         handshake(server, client, None)

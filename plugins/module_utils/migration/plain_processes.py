@@ -16,6 +16,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import TypeVar
 
+from ..host.addresses import endpoint
+
 Value = TypeVar("Value")
 
 WORKER, BEAT, EMBEDDED, MONITOR, SCRIPT = "worker", "beat", "worker with embedded beat", "monitor", "script"
@@ -50,14 +52,6 @@ def as_user(uid: int, gid: int) -> Iterator[None]:
     finally:
         os.seteuid(before[0])
         os.setegid(before[1])
-
-
-def endpoint(address: str, port: int | str) -> str:
-    """Return `address:port` in one spelling for the kernel, Redis and RabbitMQ."""
-    with suppress(ValueError):
-        parsed = ipaddress.ip_address(address.strip("[]"))
-        address = str(getattr(parsed, "ipv4_mapped", None) or parsed)
-    return f"{address}:{port}"
 
 
 def _kernel_endpoint(text: str) -> str:

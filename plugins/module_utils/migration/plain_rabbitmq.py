@@ -10,11 +10,11 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 
 from ..formats.plain_layout import PICKLE
+from ..host.addresses import endpoint
 from ..rabbitmq.amqp_client import AmqpClient
 from ..rabbitmq.cli import COMMAND_TIME, RabbitError
 from ..rabbitmq.survey import DELAY_LEVELS, DELAY_QUEUE
 from .plain_celery import CONSUMER, CONTROL_QUEUE, ELSEWHERE, Contents, Source
-from .plain_processes import endpoint
 
 #: Messages that are read per queue. Workers cannot receive them meanwhile.
 MOST_READ = 20000

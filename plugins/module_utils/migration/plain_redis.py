@@ -26,9 +26,9 @@ from ..formats.plain_layout import (
 )
 from ..redis.client import Client, RedisError
 from ..redis.contents import keys, parsed, scan, task_lists
+from ..redis.lockouts import other_clients
 from ..redis.survey import PAGE, TIMEOUT
 from .plain_celery import CONNECTED, CONSUMER, CONTROL_QUEUE, ELSEWHERE, Contents, Source
-from .plain_processes import endpoint
 
 RESULT_KEY = re.compile(r"(.*?)celery-task(set)?-meta-.+?(\.[a-z])?", re.DOTALL)
 #: The first byte of a pickle, from protocol 2 on.
@@ -42,17 +42,6 @@ def log_in(source: Source) -> Client:
     passwords = [source.password] if source.password or source.user else []
     tls = {"ca": None, "certificate": None} if source.tls else {}
     return Client(source.host, source.port, {"login": source.user or "default", "passwords": passwords, "tls": tls}, TIMEOUT)
-
-
-def other_clients(client: Client) -> list[dict[str, str]]:
-    """Return the fields of CLIENT LIST for all other connections, with normalised endpoints."""
-    own = str(client("CLIENT", "ID"))
-    clients = [dict(word.partition("=")[::2] for word in line.split()) for line in client("CLIENT", "LIST").splitlines()]
-    return [
-        found | {name: endpoint(*found.get(name, "").rpartition(":")[::2]) for name in ("addr", "laddr")}
-        for found in clients
-        if found["id"] != own
-    ]
 
 
 def client_uses(source: Source) -> dict[str, str]:

@@ -2,25 +2,32 @@
 
 from __future__ import annotations
 
+import codecs
 import grp
 import pwd
+import re
 import socket
 import ssl
 import stat
 import subprocess
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
-from ..host.tls_handshake import handshake, reason
+from ..host.certificate_fields import ISSUER, SUBJECT, certificates_in, field_of, first_block
+from ..host.tls_handshake import client_context, handshake, reason
 
 DAY = 86400  # seconds
 #: The extended key usages of TLS.
 PURPOSES = SERVER, CLIENT = ("serverAuth", "clientAuth")
+#: Two further purposes, for which Erlang is stricter than OpenSSL.
+LOADED_BY_RABBITMQ, VERIFIED_BY_RABBITMQ = "loadedByRabbitmq", "verifiedByRabbitmq"
+#: OpenSSL's X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT, for a trusted CA that is no root, and X509_V_ERR_INVALID_PURPOSE.
+NO_ROOT, INVALID_PURPOSE = 2, 26
 
 
 def days_until(not_after: str) -> int:
@@ -73,33 +80,72 @@ class Verdict:
     days_left: int | None = None
     #: The required names and purposes that an otherwise valid certificate does not have.
     lacks: list[str] = field(default_factory=list)
+    #: Why the default settings of Python 3.13 refuse a certificate that the brokers accept.
+    strict_error: str = ""
 
 
 def _contexts(certificate: Path, key: Path, ca: Path, purpose: str) -> tuple[ssl.SSLContext, ssl.SSLContext]:
     """Return a server and a client that both present the certificate, and that verify it for one purpose only."""
-    server, client = (ssl.create_default_context(kind, cafile=ca) for kind in (ssl.Purpose.CLIENT_AUTH, ssl.Purpose.SERVER_AUTH))
+    # Like the brokers, and unlike the default context of Python 3.13, this server needs a chain that ends in a root.
+    server, client = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), client_context(ca)
     client.check_hostname = False
     if purpose == CLIENT:
+        server.load_verify_locations(ca)
         server.verify_mode, client.verify_mode = ssl.CERT_REQUIRED, ssl.CERT_NONE
     for context in (server, client):
         context.load_cert_chain(certificate, key, password=lambda: "")
     return server, client
 
 
-def check(certificate: Path, key: Path, ca: Path, names: Sequence[str], group: str | None, purposes: Sequence[str] = PURPOSES) -> Verdict:
-    """Verify a certificate for these names and purposes. Without purposes, it must be valid for any one."""
-    for name, path in (("ca", ca), ("certificate", certificate), ("key", key)):
+def _file_problems(files: dict[str, Path], purposes: Sequence[str]) -> Iterator[tuple[str, str]]:
+    """Yield the name and the problem of each file that a broker cannot read."""
+    for name, path in files.items():
         if not path.is_file():
-            return Verdict({name: f"{path} does not exist on the host"})
+            yield name, f"{path} does not exist on the host"
+            continue
+        content = path.read_bytes()
+        label, command = ("PRIVATE KEY", "pkey") if name == "key" else ("CERTIFICATE", "x509")
+        is_for_erlang = LOADED_BY_RABBITMQ in purposes and (name != "ca" or VERIFIED_BY_RABBITMQ in purposes)
+        if f"{label}-----".encode() not in content:
+            yield name, f"{path} contains no {label.lower()} in PEM format. If it is in DER, convert it with openssl {command} -inform der"
+        elif name == "key" and re.search(rb"BEGIN ENCRYPTED|Proc-Type: 4,ENCRYPTED", content):
+            yield name, f"{path} is encrypted, and the services have no passphrase. Decrypt it with openssl pkey"
+        elif is_for_erlang and content.startswith(codecs.BOM_UTF8 + b"-----"):
+            yield name, f"{path} begins with a byte order mark, which RabbitMQ cannot read. Remove its first three bytes"
+        elif is_for_erlang and name != "key" and not certificates_in(path):
+            yield name, f"{path} has no block BEGIN CERTIFICATE, which RabbitMQ needs. Convert it with openssl x509"
+
+
+def _failure(error: ssl.SSLError, certificate: Path, ca: Path) -> Verdict:
+    """Return the verdict for a chain that cannot be verified."""
+    if getattr(error, "verify_code", None) == NO_ROOT:
+        return Verdict({"ca": f"{ca} has an intermediate CA of {certificate}, but not its root. Append the root's certificate"})
+    return Verdict({"certificate": f"{certificate} failed verification: {reason(error)}"})
+
+
+def _strict_error(certificate: Path, key: Path, ca: Path) -> str:
+    server, client = _contexts(certificate, key, ca, SERVER)
+    client.verify_flags |= ssl.VERIFY_X509_STRICT
     try:
-        ssl.create_default_context(cafile=ca)
-    except ssl.SSLError:
-        return Verdict({"ca": f"{ca} contains no certificate in PEM format"})
+        handshake(server, client, None)
+    except ssl.SSLError as error:
+        return reason(error)
+    return ""
+
+
+def check(certificate: Path, key: Path, ca: Path, names: Sequence[str], group: str | None, purposes: Sequence[str] = PURPOSES) -> Verdict:
+    """Verify a certificate for these names and purposes. Without an extended key usage among them, it must be valid for any one."""
+    for name, problem in _file_problems({"ca": ca, "certificate": certificate, "key": key}, purposes):
+        return Verdict({name: problem})
+    try:
+        client_context(ca)
+    except ssl.SSLError as error:
+        return Verdict({"ca": f"{ca} cannot be loaded ({reason(error)})"})
     try:
         contexts = {purpose: _contexts(certificate, key, ca, purpose) for purpose in PURPOSES}
     except ssl.SSLError as error:
         if error.reason == "KEY_VALUES_MISMATCH":
-            return Verdict({"key": f"{key} does not match the certificate {certificate}"})
+            return Verdict({"key": f"{key} does not match the first certificate in {certificate}, which must be the host's own"})
         return Verdict({"certificate": f"{certificate} and {key} cannot be loaded ({reason(error)})"})
 
     verdict, errors = Verdict(), {}
@@ -107,9 +153,15 @@ def check(certificate: Path, key: Path, ca: Path, names: Sequence[str], group: s
         try:
             verdict.days_left = days_until(handshake(server, client, None)["notAfter"])
         except ssl.SSLError as error:
-            errors[purpose] = reason(error)
+            if purpose in purposes and getattr(error, "verify_code", None) != INVALID_PURPOSE:
+                return _failure(error, certificate, ca)
+            errors[purpose] = error
     if verdict.days_left is None:
-        return Verdict({"certificate": f"{certificate} failed verification: {errors[SERVER]}"})
+        return _failure(errors[SERVER], certificate, ca)
+    content = certificates_in(certificate)
+    if VERIFIED_BY_RABBITMQ in purposes and field_of(content, ISSUER) == field_of(content, SUBJECT):
+        return Verdict({"certificate": f"{certificate} is self-signed, which RabbitMQ refuses in mutual TLS. Have a CA issue it"})
+    verdict.strict_error = _strict_error(certificate, key, ca) if SERVER not in errors else ""
 
     server, client = contexts[SERVER]
     client.check_hostname = True
@@ -121,7 +173,7 @@ def check(certificate: Path, key: Path, ca: Path, names: Sequence[str], group: s
     faults = [f"is not valid for {', '.join(verdict.lacks)}"] if verdict.lacks else []
     for purpose in filter(errors.get, purposes):
         verdict.lacks.append(purpose)
-        faults.append(f"failed verification: {errors[purpose]} (it lacks {purpose})")
+        faults.append(f"failed verification: {reason(errors[purpose])} (it lacks {purpose})")
     if faults:
         verdict.problems["certificate"] = f"{certificate} {' and '.join(faults)}"
     if problem := check_key(key, group):
@@ -137,7 +189,7 @@ def shows(service: str, certificate: Path, key: Path) -> bool | None:
     # What is asked is which certificate it has, not whether it is a good one.
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     try:
-        context.load_cert_chain(certificate, key)
+        context.load_cert_chain(certificate, key, password=lambda: "")
         with (
             socket.create_connection(target, timeout=10) as connection,
             context.wrap_socket(connection) as session,
@@ -147,8 +199,7 @@ def shows(service: str, certificate: Path, key: Path) -> bool | None:
         return False
     except OSError:
         return None
-    first, end, _ = certificate.read_text().partition("-----END CERTIFICATE-----")
-    return theirs == ssl.PEM_cert_to_DER_cert(first[first.index("-----BEGIN") :] + end)
+    return theirs == first_block(certificates_in(certificate), "CERTIFICATE")
 
 
 def tried(ca: Path, names: list[str], certificate: str, key: str, group: str | None, purposes: Sequence[str]) -> dict[str, Any]:
@@ -157,7 +208,7 @@ def tried(ca: Path, names: list[str], certificate: str, key: str, group: str | N
     return asdict(check(file, key_file, ca, names, group, purposes)) | {
         "older_than_ca": file.is_file() and ca.is_file() and file.stat().st_mtime < ca.stat().st_mtime,
         "key_file": describe(key_file),
-        "content": file.read_text() if file.is_file() else "",
+        "content": certificates_in(file) if file.is_file() else "",
     }
 
 

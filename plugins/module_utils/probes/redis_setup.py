@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import glob
-import ipaddress
 import os
 import re
-import socket
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -17,7 +15,9 @@ from ansible.module_utils.basic import AnsibleModule
 from ..host import systemctl
 from ..host.ownership import is_managed
 from ..redis.acl import Record, is_own, live_users
-from ..redis.client import SERVER, Client, RedisError, aof_manifest, configuration, endpoint, plain, settings_of
+from ..redis.client import SERVER, Client, RedisError, aof_manifest, configuration, connect, plain, settings_of
+from ..redis.health import as_configured
+from ..redis.lockouts import Listener, Preview, TakeoverPreview, addresses_of
 from ..redis.takeover import WILDCARDS, Existing, is_running
 
 #: What was found, and how to fix it.
@@ -80,21 +80,6 @@ def file_obstacles(existing: Existing, arguments: dict[str, Any]) -> Iterator[Ob
         yield found, f"set dir in {base} to an absolute path outside /home, /root and /tmp, and move the data there"
 
 
-def drops_clients(client: Client, bind: list[str]) -> set[str]:
-    """Return the addresses, other than loopback, through which clients are connected and on which Redis would no longer listen."""
-    names = [address.removeprefix("-") for address in bind]
-    if set(names) & set(WILDCARDS):
-        return set()
-    kept = set()
-    for name in names:
-        with suppress(OSError):
-            kept |= {entry[4][0] for entry in socket.getaddrinfo(name, None)}
-    own = f"id={client('CLIENT', 'ID')} "
-    others = [line for line in client("CLIENT", "LIST").splitlines() if not line.startswith(own)]
-    used = {endpoint(address)[0] for address in re.findall(r" laddr=([\[\d]\S+)", "\n".join(others))}
-    return {address for address in used - kept if not ipaddress.ip_address(address).is_loopback}
-
-
 def running_obstacles(client: Client, existing: Existing, arguments: dict[str, Any]) -> Iterator[Obstacle]:
     """Yield what the running server shows that prevents a takeover."""
     replication, live = client.info("replication"), client.pairs("CONFIG", "GET", "*")
@@ -107,8 +92,6 @@ def running_obstacles(client: Client, existing: Existing, arguments: dict[str, A
     used, limit = int(client.info("memory")["used_memory"]), plain(arguments["maxmemory"])
     if limit.isdigit() and 0 < int(limit) < used:
         yield f"Redis uses {used >> 20} MB, which exceeds the new memory limit, so it would refuse all writes", "raise redis_maxmemory"
-    if lost := ", ".join(sorted(drops_clients(client, arguments["bind"]))):
-        yield f"clients are connected through {lost}", f"add {lost} to redis_bind"
 
 
 def is_damaged(module: AnsibleModule, snapshot: Path) -> bool:
@@ -161,6 +144,47 @@ def cache_obstacles(module: AnsibleModule) -> Iterator[Obstacle]:
         yield f"{cache['acl']} exists and was not written by Celery Platform", fix
 
 
+def listener_of(arguments: dict[str, Any], port: int, variable: str) -> Listener:
+    """Return how the inventory wants Redis or the cache to accept connections."""
+    return Listener(addresses_of(arguments["bind"]), port, variable, bool(arguments["server"]["tls"]), arguments["requires_certificate"])
+
+
+def takeover_effects(arguments: dict[str, Any], existing: Existing) -> dict[str, list[Any]]:
+    """Return the effects of a takeover on a running Redis; none if it cannot be read, which `takeover_obstacles` reports."""
+    with suppress(OSError, RedisError):
+        listener = listener_of(arguments, arguments["server"]["port"], "redis_port")
+        preview = TakeoverPreview(existing.log_in(arguments["server"]), listener, existing, arguments)
+        lost = [[one["addr"], one["laddr"], one["db"], reason] for one in preview.clients if (reason := preview.lockout(one))]
+        return {"report": list(preview.report()), "refusals": preview.refusals(), "lost_connections": lost}
+    return {}
+
+
+def change_effects(module: AnsibleModule) -> dict[str, list[Any]]:
+    """Return the effects of the inventory's port, addresses and TLS on the clients of the deployed Redis and its cache."""
+    arguments, cache = module.params, module.params["cache"]
+    servers = [("Redis", arguments["server"], arguments["config"], "redis_port")]
+    if cache:
+        of_cache = arguments["server"] | {"service": cache["service"], "port": cache["port"]}
+        servers.append(("Cache", of_cache, cache["config"], "redis_cache_port"))
+    effects: dict[str, list[Any]] = {"report": [], "refusals": []}
+    for title, server, config, variable in servers:
+        present, listener = settings_of(configuration(config, lenient=True)), listener_of(arguments, int(server["port"]), variable)
+        first = next((address for address in present.get("bind", "").split() if not address.startswith("-")), server["address"])
+        try:
+            client = connect(as_configured(server, present) | {"address": WILDCARDS.get(first, first), "accept_expired": True})
+            preview = Preview(client, listener, arguments["own_users"])
+            report, refusals = list(preview.report()), preview.refusals()
+        except (OSError, RedisError) as error:
+            # A run must still be able to repair a faulty server, as long as the listener stays.
+            reasons = listener.possible_lockouts(present)
+            if not reasons or not is_running(unit_of(module, server["service"])):
+                continue
+            report = refusals = [f"Its clients cannot be listed ({str(error)[:200]!r}), and may be locked out, because {reasons[0]}."]
+        effects["report"] += [f"{title}: {line}" for line in report]
+        effects["refusals"] += [f"{title}: {line}" for line in refusals]
+    return effects
+
+
 def inspect(module: AnsibleModule) -> dict[str, Any]:
     """Return the module's result. Raises OSError or ValueError if a file is unreadable."""
     arguments = module.params
@@ -168,9 +192,11 @@ def inspect(module: AnsibleModule) -> dict[str, Any]:
     acl = choose_acl(arguments["acl"], arguments["config"], existing)
     record, managed = Record.read(acl), is_managed(service)
     obstacles = list(cache_obstacles(module)) if arguments["cache"] else []
+    effects = change_effects(module) if managed else {}
     if not managed and existing.directives:
         unit = unit_of(module, service)
         obstacles += [*unit_obstacles(unit, arguments), *takeover_obstacles(module, existing, is_running(unit), record)]
+        effects = takeover_effects(arguments, existing) if is_running(unit) else {}
     own = settings_of(configuration(arguments["config"], arguments["config"].removesuffix(".conf") + "-secrets.conf", lenient=True))
     return {
         "acl": acl,
@@ -180,6 +206,7 @@ def inspect(module: AnsibleModule) -> dict[str, Any]:
         "has_user_directives": existing.has_user_directives,
         "takeover": not managed or bool(record.takeover),
         "obstacles": [{"found": found, "fix": fix} for found, fix in obstacles],
+        **effects,
     }
 
 
@@ -191,6 +218,10 @@ ARGUMENTS = {
     "acl": {"type": "list", "elements": "path", "required": True},
     "users": {"type": "list", "elements": "str", "default": []},
     "bind": {"type": "list", "elements": "str", "default": []},
+    "requires_certificate": {"type": "bool", "default": True},
+    "own_users": {"type": "list", "elements": "str", "default": []},
+    "settings": {"type": "dict", "default": {}},
+    "keep_default_login": {"type": "bool", "default": True},
     "maxmemory": {"type": "str", "default": "0"},
     "replicated": {"type": "bool", "default": False},
     "cache": {"type": "dict"},

@@ -9,6 +9,7 @@ from contextlib import ExitStack, suppress
 
 from ..host.service_health import RESPONSE_TIME, connections_to, unit_fault
 from ..host.systemd_units import Systemd
+from ..host.tls_handshake import client_context
 from .adoption import listeners_in
 from .host import ETC, SERVICE, SIGNATURE, read
 from .settings import parse
@@ -73,7 +74,7 @@ def _greet(address: str, port: int, files: Mapping[str, str]) -> None:
     with ExitStack() as stack:
         connection = stack.enter_context(socket.create_connection((address, port), RESPONSE_TIME))
         if files:
-            context = ssl.create_default_context(cafile=files["ca"])
+            context = client_context(files["ca"])
             # A bind address need not be in the certificate, and no secret is sent.
             context.check_hostname = False
             context.load_cert_chain(files["certificate"], files["key"], password=lambda: "")

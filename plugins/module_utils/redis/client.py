@@ -14,7 +14,7 @@ import socket
 import ssl
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -43,6 +43,8 @@ SERVER = {
 PAUSED_MAXMEMORY = "1"
 #: The directory, in the data directory, for copies of append-only files that were repaired.
 DAMAGED = "celery-platform-damaged"
+#: The name of the connections that `connect` opens, which tells them from other clients of the user `default`.
+CLIENT_NAME = "celery-platform"
 #: OpenSSL's X509_V_FLAG_NO_CHECK_TIME, for which the module ssl has no name.
 NO_CHECK_TIME = 0x200000
 
@@ -108,6 +110,8 @@ class Client:
         self.encrypted = bool(server["tls"])
         if files := server["tls"]:
             context = ssl.create_default_context(cafile=files["ca"])
+            # Python 3.13 would refuse CAs that Redis accepts.
+            context.verify_flags &= ~ssl.VERIFY_X509_STRICT
             if server.get("accept_expired"):
                 context.verify_flags |= NO_CHECK_TIME
             # A certificate needs only the names that clients use, which need not include the address that the role uses.
@@ -234,6 +238,8 @@ def connect(server: dict[str, Any], seconds: float = 0, timeout: float = 3) -> C
             if not server["tls"]:
                 raise
             client = Client(server["address"], server["port"], server | {"tls": {}}, timeout)
+        with suppress(RedisError):
+            client("CLIENT", "SETNAME", CLIENT_NAME)
         return None if client.info("persistence").get("loading") == "1" else client
 
     end = time.monotonic() + seconds

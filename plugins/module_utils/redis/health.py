@@ -32,6 +32,15 @@ class Health:
     client: Client | None = None
 
 
+def as_configured(server: dict[str, Any], settings: dict[str, str]) -> dict[str, Any]:
+    """Return how to reach a server that still runs with these settings, before a run disables TLS or changes the cache's port."""
+    names = {"ca": "tls-ca-cert-file", "certificate": "tls-cert-file", "key": "tls-key-file"}
+    tls = {key: settings[name] for key, name in names.items()} if set(names.values()) <= set(settings) else {}
+    port = settings.get("tls-port" if tls else "port", "")
+    moved = {"port": int(port)} if port.isdecimal() and 0 < int(port) < 65536 else {}
+    return {**server, "tls": server["tls"] or tls, **moved}
+
+
 def diagnose(systemd: Systemd, server: dict[str, Any], wait: bool = True) -> Health:
     """Return the state of a server. With `wait`, first wait until a start has succeeded or failed, however long loading takes."""
     while not (fault := unit_fault(state := systemd.show(server["service"]))) and state["ActiveState"] == "activating":

@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from .inputs import Settings
 
 SERVER, CLIENT = "serverAuth", "clientAuth"
+LOADED_BY_RABBITMQ, VERIFIED_BY_RABBITMQ = "loadedByRabbitmq", "verifiedByRabbitmq"
 #: A name or purpose, and a sentence about it.
 Need = tuple[str, str]
 
@@ -23,7 +24,12 @@ def _runs(settings: Settings, broker: str) -> bool:
 
 
 def _requires_certificates(settings: Settings, broker: str) -> bool:
-    return settings.text(f"{broker}_tls_client_certificates") == "required"
+    return settings.text(f"{broker}_tls_client_certificates", default="required") == "required"
+
+
+def presents_certificate(settings: Settings, broker: str) -> bool:
+    """Return whether this host's clients present a certificate to a broker with TLS. A host outside the group pki may have none."""
+    return settings.in_group("pki") or _requires_certificates(settings, broker)
 
 
 def _address(settings: Settings, variable: str, clients: str) -> Need:
@@ -108,3 +114,16 @@ def client_purposes(model: Deployment, settings: Settings) -> Iterator[Need]:
         yield CLIENT, f"Monitoring uses mutual TLS (exporters_tls), which needs {CLIENT}"
     if "log_forwarder" in model.site.roles and settings.flag("log_forwarder_client_certificate"):
         yield CLIENT, f"log_forwarder_client_certificate needs {CLIENT}"
+
+
+def rabbitmq_purposes(settings: Settings) -> dict[str, list[str]]:
+    """Return the further purposes that RabbitMQ gives the `host` and `client` certificates. Its metrics always use mutual TLS."""
+    found: dict[str, list[str]] = {"host": [], "client": []}
+    if _runs(settings, "rabbitmq"):
+        is_verified = len(settings.group("rabbitmq")) > 1 or settings.group("monitoring") or _requires_certificates(settings, "rabbitmq")
+        found["host"] = [LOADED_BY_RABBITMQ, *([VERIFIED_BY_RABBITMQ] if is_verified else [])]
+    is_client = any(map(settings.in_group, settings.items("rabbitmq_client_groups")))
+    if is_client and settings.group("rabbitmq") and settings.flag("rabbitmq_tls"):
+        is_verified = settings.in_group("monitoring") or _requires_certificates(settings, "rabbitmq")
+        found["client"] = [VERIFIED_BY_RABBITMQ] if is_verified else []
+    return found

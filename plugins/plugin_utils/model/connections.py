@@ -9,6 +9,7 @@ from fnmatch import fnmatch
 from typing import Any, ClassVar
 from urllib.parse import urlsplit
 
+from .certificate_needs import presents_certificate
 from .inputs import as_list
 from .section import Section, derived
 from .topology import Inventory
@@ -142,8 +143,9 @@ class Client(Section):
     def has_certificate(self) -> bool:
         """Whether it presents the host's client certificate. Managed servers have other CAs, and do not ask for it."""
         application, settings = self.model.celery_app, self.settings
-        if any(connection.server and connection.server.tls for connection in application.connections):
-            return True
+        if servers := [connection.server for connection in application.connections if connection.server and connection.server.tls]:
+            brokers = {"rabbitmq" if server.scheme == "amqps" else "redis" for server in servers}
+            return any(presents_certificate(settings, broker) for broker in brokers)
         # A broker move also connects to the deployment's other broker.
         return (
             application.uses_own
@@ -165,7 +167,9 @@ class Client(Section):
 
     @derived
     def tls_ca_file(self) -> str | None:
-        needed = self.tls and (self.has_certificate or self.model.celery_app.other_ca_file or self.uses_sentinel)
+        application = self.model.celery_app
+        uses_own = any(connection.server and connection.server.tls for connection in application.connections)
+        needed = self.tls and (uses_own or self.has_certificate or application.other_ca_file or self.uses_sentinel)
         return self.settings.text("celery_app_tls_ca_file") or None if needed else None
 
     @derived

@@ -103,16 +103,11 @@ class Dns(Section):
         return [address for address in probe.name_addresses.get(name, ()) if address in probe.own_addresses] if is_name(name) else []
 
     def listen_addresses(self, binds: Iterable[str]) -> list[str]:
-        """Return listen addresses for a server that accepts no names. An unusable name stays, and `problems` reports it."""
-        return list(dict.fromkeys(address for bind in binds for address in self.own_addresses(bind) or [bind]))
+        """Return the addresses for a server's configuration. An unusable name stays, and `problems` reports it.
 
-    def redis_binds(self, binds: Iterable[str]) -> list[str]:
-        """Return listen addresses for Redis, which resolves a name itself, but only to IPv4 addresses."""
-        found = []
-        for bind in binds:
-            own = self.own_addresses(bind)
-            found += own if own and ":" in own[0] else [bind]
-        return found
+        With a name, the server would listen on whatever that stands for at its next start, and Redis only on IPv4.
+        """
+        return list(dict.fromkeys(address for bind in binds for address in self.own_addresses(bind) or [bind]))
 
     def _source(self, host: str, variable: str) -> str:
         return variable if self.settings.inputs.is_set(variable, host) else INTERNAL

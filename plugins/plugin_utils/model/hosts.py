@@ -111,11 +111,17 @@ class Pki(Section):
 
     @derived
     def purposes(self) -> dict[str, list[str]]:
-        """The extended key usages that the `host` and `client` certificates must allow."""
+        """The purposes that the `host` and `client` certificates must be fit for, such as extended key usages."""
         if self.settings.switch("pki_private_ca"):
             return {"host": [certificate_needs.SERVER, certificate_needs.CLIENT], "client": [certificate_needs.CLIENT]}
         needs = {"host": certificate_needs.server_purposes, "client": certificate_needs.client_purposes}
-        return {kind: unique(purpose for purpose, _ in found(self.model, self.settings)) for kind, found in needs.items()}
+        further = certificate_needs.rabbitmq_purposes(self.settings)
+        return {kind: unique(purpose for purpose, _ in found(self.model, self.settings)) + further[kind] for kind, found in needs.items()}
+
+    @derived
+    def strict_error(self) -> str:
+        """Why Python 3.13 refuses the certificate of this host's servers, although the brokers accept it."""
+        return self.model.probe.optional.certificate_strict_error if certificate_needs.SERVER in self.purposes["host"] else ""
 
     @derived
     def advice(self) -> dict[str, str]:
@@ -123,8 +129,9 @@ class Pki(Section):
         model, settings, probe = self.model, self.settings, self.model.probe.optional
         of_host = [*certificate_needs.server_names(model, settings), *certificate_needs.server_purposes(model, settings)]
         of_client = certificate_needs.client_purposes(model, settings)
+        unneeded = "" if self.purposes["host"] + self.purposes["client"] else ". This host needs none, so it can leave the group pki"
         return {
-            "host": "".join(f". {reason}" for need, reason in of_host if need in probe.certificate_lacks),
+            "host": unneeded + "".join(f". {reason}" for need, reason in of_host if need in probe.certificate_lacks),
             "client": "".join(f". {reason}" for need, reason in of_client if need in probe.client_certificate_lacks),
         }
 

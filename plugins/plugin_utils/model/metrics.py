@@ -66,6 +66,11 @@ class Exporters(Section):
         return self.model.redis.cache_hosts
 
     @derived
+    def listen_address(self) -> str:
+        """An exporter takes one address. Prometheus tries all addresses of a name."""
+        return self.model.dns.listen_addresses([self.settings.text("exporters_bind")])[0]
+
+    @derived
     def known(self) -> list[Exporter]:
         """All exporters but Celery's, of which each application has one."""
         settings, redis = self.settings, ["prometheus-redis-exporter"]
@@ -90,7 +95,7 @@ class Exporters(Section):
         """Return the fields that describe an exporter on its host. A unit that its package brings gets a drop-in."""
         name, variable = f"prometheus-{job.replace('_', '-')}-exporter", f"exporters_{job}_port"
         unit, port = f"{name}.service", self.settings.port(variable)
-        bind = LOOPBACK if is_local else self.settings.text("exporters_bind")
+        bind = LOOPBACK if is_local else self.listen_address
         is_packaged = name in packages
         return {
             "here": here,

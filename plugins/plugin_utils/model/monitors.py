@@ -259,6 +259,10 @@ class MonitoringProxy(Section):
         return (self.of_flower if settings.in_group("celery_flower") else []) + others
 
     @derived
+    def listen_addresses(self) -> list[str]:
+        return self.model.dns.listen_addresses(self.settings.items("monitoring_proxy_bind"))
+
+    @derived
     def local_address(self) -> str:
         return local_address(self.settings.items("monitoring_proxy_bind"))
 

@@ -93,6 +93,7 @@ class Probe(Section):
     # certificate_check and pki_foreign_files
     certificate_problems = found(dict[str, str], "certificate.problems")
     client_certificate_problems = found(dict[str, str], "certificate.client.problems")
+    certificate_strict_error = found(str, "certificate.strict_error")
     certificate_lacks = found(list[str], "certificate.lacks")
     client_certificate_lacks = found(list[str], "certificate.client.lacks")
     foreign_certificates = found(list[str], "pki_foreign_files.paths")
@@ -106,7 +107,6 @@ class Probe(Section):
     rabbitmq_running = found(bool, "rabbitmq.running")
     rabbitmq_check = found(dict[str, Any], "rabbitmq_check")
     rabbitmq_check_complete = found(bool, "rabbitmq_check.complete")
-    rabbitmq_certificate_lacks = found(list[str], "rabbitmq_certificate.lacks")
     rabbitmq_fault = found(str, "rabbitmq_check.fault")
     rabbitmq_members = found(list[str], "rabbitmq_check.members")
 

@@ -5,11 +5,13 @@ from __future__ import annotations
 import itertools
 import re
 from collections import Counter
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
 from ..foreign_variables import reserved_rabbitmq_settings
 from ..values.addresses import endpoints, local_address
+from ..variable_names import PREFIX
 from .accounts import Account, Login, Secret, merged
 from .dns import is_name
 from .inputs import Port, as_number, unique
@@ -23,6 +25,8 @@ SERIES = ("3.10", "3.11", "3.12", "3.13", "4.0", "4.1", "4.2")
 EPMD_PORT = 4369
 #: One port for each command that runs on a host at the same time.
 COMMAND_PORTS = (35672, 35673, 35674, 35675)
+#: The lists that describe the whole cluster, although Ansible lets each node have its own.
+CLUSTER_LISTS = ("rabbitmq_applications", "rabbitmq_users", "rabbitmq_vhosts", "rabbitmq_policies")
 OWN_FILES = (
     "rabbitmq.conf",
     "rabbitmq-env.conf",
@@ -33,6 +37,13 @@ OWN_FILES = (
     "disk-guard.erl",
     "check_free_space.py",
 )
+
+
+def _identity(entry: Any) -> tuple[str, str]:
+    """Return the name of an entry in one of `CLUSTER_LISTS` and, for a policy, its vhost."""
+    if not isinstance(entry, Mapping):
+        return str(entry), ""
+    return str(entry.get("name")), str(entry.get("vhost") or "/") if "pattern" in entry else ""
 
 
 def _series(version: Any) -> str:
@@ -119,10 +130,11 @@ class Rabbitmq(Section):
     def is_isolated(self) -> bool:
         """Whether Erlang's distribution stays on the loopback address, without TLS.
 
-        A single node's only peers are its commands. A team's certificate need not have the name and the purpose that they would verify.
+        A single node's only peers are its commands. A team's certificate, or its next renewal, may be one that they would reject.
+        A node that others are about to leave still has to reach them.
         """
-        is_single = len(self.nodes) == 1 and not self.settings.switch("pki_private_ca")
-        return is_single and bool(self.model.probe.optional.rabbitmq_certificate_lacks)
+        is_single = len(self.nodes) == 1 and len(self.model.probe.optional.rabbitmq_check.get("cluster") or ()) <= 1
+        return is_single and self.settings.flag("rabbitmq_tls") and not self.settings.switch("pki_private_ca")
 
     @derived
     def resolved_names(self) -> list[str]:
@@ -176,6 +188,40 @@ class Rabbitmq(Section):
 
     # Users and definitions
 
+    def _is_of_play(self, variable: str) -> bool:
+        """Return whether a user's own play sets a variable, which overrides the inventory on every node."""
+        return PREFIX + variable in self.settings.items("__common_added", default=[])
+
+    def _lists_of_nodes(self, variable: str) -> list[list[Any]]:
+        """Return a list as each node that sets it has it; the default if none does."""
+        settings, own = self.settings, self.settings.items(variable)
+        nodes = [host for host in settings.group("rabbitmq") if settings.inputs.is_set(variable, host)]
+        if not nodes or self._is_of_play(variable):
+            return [own]
+        if settings.host not in nodes:
+            return [settings.items(variable, host=host) for host in nodes]
+        # A shared value may refer to a role's default or a play's variable, which other hosts' variables lack.
+        return [own if host == settings.host else settings.items(variable, host=host, default=own) for host in nodes]
+
+    def _of_cluster(self, variable: str) -> list[Any]:
+        """Return the entries of all nodes, so that the result does not depend on --limit. For a repeated name, the first node wins."""
+        entries: list[Any] = []
+        for listed in self._lists_of_nodes(variable):
+            known = list(map(_identity, entries))
+            entries += [entry for entry in listed if _identity(entry) not in known]
+        return entries
+
+    @derived
+    def differing_lists(self) -> list[str]:
+        """The variables in `CLUSTER_LISTS` whose value differs between the nodes."""
+        nodes, found = len(self.settings.group("rabbitmq")), []
+        for variable in CLUSTER_LISTS:
+            first, *others = self._lists_of_nodes(variable)
+            is_set_on = sum(self.settings.inputs.is_set(variable, host) for host in self.settings.group("rabbitmq"))
+            if any(other != first for other in others) or (0 < is_set_on < nodes and not self._is_of_play(variable)):
+                found.append(variable)
+        return found
+
     @derived
     def accounts(self) -> list[Account]:
         return [
@@ -190,7 +236,7 @@ class Rabbitmq(Section):
 
     @derived
     def users(self) -> list[Login]:
-        return merged(self.own_users, self.settings.items("rabbitmq_users"))
+        return merged(self.own_users, self._of_cluster("rabbitmq_users"))
 
     @derived
     def passwords(self) -> dict[str, str]:
@@ -204,21 +250,21 @@ class Rabbitmq(Section):
 
     @derived
     def application_names(self) -> list[str]:
-        return [application["name"] for application in self.settings.items("rabbitmq_applications")]
+        return [application["name"] for application in self._of_cluster("rabbitmq_applications")]
 
     @derived
     def definitions(self) -> dict[str, Any]:
         """Everything that RabbitMQ is to have, except for the passwords."""
         settings = self.settings
-        vhosts = [Vhost(str(entry["name"]), tuple(map(str, entry["queues"]))) for entry in settings.items("rabbitmq_applications")]
+        vhosts = [Vhost(str(entry["name"]), tuple(map(str, entry["queues"]))) for entry in self._of_cluster("rabbitmq_applications")]
         limits = Limits(**{name: as_number(settings.value(f"rabbitmq_{name}")) for name in Limits.__dataclass_fields__})
         return definitions(vhosts, self.users, limits, settings.flag("rabbitmq_earlier_clients"))
 
     @derived
     def custom(self) -> dict[str, list[dict[str, Any]]]:
         """The vhosts, permissions and policies that the inventory defines freely."""
-        vhosts = [name for name in map(str, self.settings.items("rabbitmq_vhosts")) if name not in self.application_names]
-        return custom_definitions(vhosts, self.users, self.settings.items("rabbitmq_policies"))
+        vhosts = [name for name in map(str, self._of_cluster("rabbitmq_vhosts")) if name not in self.application_names]
+        return custom_definitions(vhosts, self.users, self._of_cluster("rabbitmq_policies"))
 
     @derived
     def custom_vhosts(self) -> list[str]:
@@ -243,7 +289,7 @@ class Rabbitmq(Section):
         """The entries of `rabbitmq_users` that get neither a permission in any vhost nor a tag for the management API."""
         permissions = self.definitions["permissions"] + self.custom["permissions"]
         allowed = {item["user"] for item in permissions if {item["configure"], item["write"], item["read"]} - {"", "^$"}}
-        listed = {user["name"] for user in self.settings.items("rabbitmq_users")}
+        listed = {user["name"] for user in self._of_cluster("rabbitmq_users")}
         return [user["name"] for user in self.users if user["name"] in listed - allowed and not tags(user)]
 
     # Files

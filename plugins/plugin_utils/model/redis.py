@@ -165,7 +165,7 @@ class Redis(Section):
 
     @derived
     def binds(self) -> list[str]:
-        return self.model.dns.redis_binds(self.settings.items("redis_bind"))
+        return self.model.dns.listen_addresses(self.settings.items("redis_bind"))
 
     @derived
     def first(self) -> str:
@@ -217,6 +217,11 @@ class Redis(Section):
     @derived
     def users(self) -> list[Login]:
         return merged(self.own_users, self.settings.items("redis_users"))
+
+    @derived
+    def service_users(self) -> list[str]:
+        """The users whose clients get their connection settings from a deploy. The team configures the clients of other users."""
+        return [user["name"] for user in self.own_users + of_purpose(self.users, "replication", "sentinel", "exporter")]
 
     @derived
     def acl_users(self) -> list[Login]:
@@ -454,7 +459,7 @@ class RedisSentinel(Section):
 
     @derived
     def binds(self) -> list[str]:
-        return self.model.dns.redis_binds(self.settings.items("redis_sentinel_bind"))
+        return self.model.dns.listen_addresses(self.settings.items("redis_sentinel_bind"))
 
     @derived
     def fingerprint(self) -> str:

@@ -162,9 +162,22 @@ def _steps_after_stop(deploy: Facts, release: Facts | None) -> Iterator[str]:
         yield f"Give the producer services the new settings{', and restart them' if deploy['restarts_producers'] else ''}."
 
 
-def guard(_: Facts, *, plan: Facts, surveys: ByHost, redis: ByHost) -> dict[str, Any]:
-    """Refuse if the modules `plain_celery_info` or `_redis_takeover_info` have found a problem."""
-    if problems := [*surveys[plan["host"]]["problems"], *(problem for found in redis.values() for problem in found.get("problems", ()))]:
+def _locked_out_services(services: Sequence[Facts], probe: Facts) -> Iterator[str]:
+    """Yield a problem for each old service that could not reconnect to a host's Redis after a failed migration."""
+    lost = probe.get("redis_setup", {}).get("lost_connections", ())
+    for service in services:
+        own = {tuple(connection) for process in service["processes"] for connection in process["connections"]}
+        for database, reason in sorted({(database, reason) for local, remote, database, reason in lost if (local, remote) in own}):
+            yield (
+                f"{service['name']} on {service['host']} would be locked out of Redis database {database}, because {reason}. It could "
+                "not resume after a failed migration. Change its Redis URL or that variable first. See docs/how-to/migration.md."
+            )
+
+
+def guard(_: Facts, *, plan: Facts, services: Sequence[Facts], surveys: ByHost, probes: ByHost) -> dict[str, Any]:
+    """Refuse if the module `plain_celery_info` has found a problem, or if the takeover of Redis would lock out an old service."""
+    locked_out = [problem for probe in probes.values() for problem in _locked_out_services(services, probe)]
+    if problems := [*surveys[plan["host"]]["problems"], *locked_out]:
         raise RefusedError("\n".join(["The migration cannot start; nothing was changed on any host.", *(f"- {one}" for one in problems)]))
     return {}
 

@@ -29,6 +29,11 @@ probes:
         key: "{{ pki_client_key_file }}"
         group: "{{ pki_client_group }}"
         purposes: "{{ __pki.purposes.client }}"
+warnings:
+  - that: pki_private_ca or not __pki.strict_error
+    text: >-
+      The brokers accept {{ pki_certificate_file }} on {{ inventory_hostname }}, but Redis clients on Python 3.13 or later, such as workers
+      on Debian 13, refuse it: {{ __pki.strict_error }}. Reissue it or its CA with the extensions of RFC 5280.
 rules:
   - variable: pki_private_ca
     that: not pki_private_ca or __pki.foreign_files | length == 0

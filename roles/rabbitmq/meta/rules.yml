@@ -23,14 +23,6 @@ probes:
       settings: "{{ __rabbitmq_settings_text }}"
       plugins: "{{ rabbitmq_plugins }}"
       pending_files: "{{ __rabbitmq.pending_files }}"
-  - name: rabbitmq_certificate
-    module: certificate_check
-    when: rabbitmq_tls and not pki_private_ca | bool
-    arguments:
-      certificate: "{{ pki_certificate_file }}"
-      key: "{{ pki_key_file }}"
-      ca: "{{ pki_ca_file }}"
-      names: ["{{ rabbitmq_host }}"]
 warnings:
   - that: not __rabbitmq.checked.unused | default([])
     text: >-
@@ -43,6 +35,10 @@ warnings:
     text: >-
       These rabbitmq_users cannot use any vhost: {{ __rabbitmq.users_without_access | join(', ') }}. Set their vhost, configure_priv,
       write_priv and read_priv. A user without these keys gets permissions only in the vhosts of rabbitmq_applications.
+  - that: inventory_hostname != __rabbitmq.present | first or __rabbitmq.differing_lists | length == 0
+    text: >-
+      The RabbitMQ nodes have different values of {{ __rabbitmq.differing_lists | join(', ') }}. The cluster gets the entries of all nodes,
+      and for a repeated name that of the first node. Set these variables in group_vars.
 rules:
   - variable: group rabbitmq
     that: __rabbitmq.nodes | length >= rabbitmq_minimum_nodes

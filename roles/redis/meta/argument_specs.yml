@@ -139,6 +139,12 @@ argument_specs:
         description: Whether the user C(default) keeps its existing password after a takeover, so that existing clients can still log in.
         type: bool
         default: true
+      redis_allow_lockout:
+        description: >-
+          Whether to change the port, addresses or TLS of a running Redis although that locks out your own clients. Set this on the command
+          line.
+        type: bool
+        default: false
       redis_after:
         description: >-
           Additional systemd units that must start before Redis, the cache and Sentinel, and stop after them. An example is a VPN that

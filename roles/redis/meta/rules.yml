@@ -27,18 +27,34 @@ probes:
       state: "{{ __redis.state }}"
       acl: "{{ __redis.acl_choices }}"
       users: "{{ __redis.users | map(attribute='name') }}"
-      bind: "{{ [redis_bind] | flatten }}"
+      bind: "{{ __redis.binds }}"
+      requires_certificate: "{{ __redis.tls_auth_clients == 'yes' }}"
+      own_users: "{{ __redis.service_users }}"
+      settings: "{{ {'maxmemory': redis_maxmemory, 'appendfsync': redis_appendfsync} | combine(redis_settings) }}"
+      keep_default_login: "{{ redis_keep_default_login }}"
       maxmemory: "{{ redis_maxmemory | celery_platform.stack.native_size('redis') }}"
       replicated: "{{ __redis.replicated }}"
-      cache: "{{ {'service': __redis.cache_service, 'config': __redis.cache_config, 'acl': __redis.cache_acl}
-        if __redis.has_cache else {} }}"
+      cache: "{{ {'service': __redis.cache_service, 'port': redis_cache_port | int, 'config': __redis.cache_config,
+        'acl': __redis.cache_acl} if __redis.has_cache else {} }}"
 warnings:
   - that: not redis_kernel_settings or __redis.other_overcommit | length == 0
     text: >-
       {{ __redis.other_overcommit | join(', ') }} on {{ inventory_hostname }} sets vm.overcommit_memory to a value other than 1, and that
       value is kept. Redis may be unable to rewrite its append-only file when memory is low. Set it to 1, or set redis_kernel_settings:
       false.
+  # The plan of a migration has the same report.
+  - that: __redis.setup.report | default([]) | length == 0 or __migrate_checked is defined
+    text: "This run affects the clients of Redis on {{ inventory_hostname }}. {{ __redis.setup.report | join(' ') }}"
 rules:
+  - variable: redis_allow_lockout
+    that: redis_allow_lockout | bool or __redis.setup.refusals | default([]) | length == 0
+    problem: >-
+      is false, but this run would lock out clients on {{ inventory_hostname }} whose settings it cannot update. {{ __redis.setup.refusals
+      | join(' ') }} Nothing was changed
+    file: none, set it on the command line
+    allowed: >-
+      a change that these clients can follow. Restore the setting, or move or stop the clients first. To proceed and update them yourself
+      afterwards, run with --extra-vars redis_allow_lockout=true
   - variable: group redis
     that: __redis.setup.obstacles | default([]) | length == 0
     problem: includes {{ inventory_hostname }}, where {{ __redis.setup.obstacles | map(attribute='found') | join('; ') }}

@@ -13,7 +13,7 @@ from ....module_utils.formats.receivers import Receiver
 from ...values.addresses import endpoint
 from ...values.containers import shell_exports
 from ..accounts import Login, of_purpose, shared_passwords
-from ..certificate_needs import address_on_host
+from ..certificate_needs import address_on_host, presents_certificate
 from ..connections import CONNECTION_ORIGINS, Connection, Server, broker_aliases
 from ..inputs import UndefinedError, unique
 from ..section import derived
@@ -104,7 +104,9 @@ class Connections(Fleet):
         address = redis.group_addresses[settings.group("redis").index(host)]
         address = address_on_host(settings, "redis") if self._local_endpoints("redis") else address
         if settings.flag("redis_tls"):
-            files = {"ssl_ca_certs": "pki_ca_file", "ssl_certfile": "pki_client_certificate_file", "ssl_keyfile": "pki_client_key_file"}
+            files = {"ssl_ca_certs": "pki_ca_file"}
+            if presents_certificate(settings, "redis"):
+                files |= {"ssl_certfile": "pki_client_certificate_file", "ssl_keyfile": "pki_client_key_file"}
             scheme, query = "rediss", "?" + urlencode({option: settings.text(name) for option, name in files.items()}, safe="/")
         login = f"{user}:{quote(settings.text(password_variable), safe='')}"
         server = endpoint(address, settings.of_host(host, "redis_cache_port") or settings.port("redis_cache_port"))
