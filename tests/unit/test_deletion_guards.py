@@ -1,17 +1,22 @@
 """Decisions that precede the deletion of a broker's data. The lab scenarios run these operations, but CI meets few of their refusals."""
 
+import re
 from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
+from ansible_collections.celery_platform.stack.plugins.module_utils.formats import layout
+from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq import survey
 from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.cli import RabbitError
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases import uninstall
+from ansible_collections.celery_platform.stack.plugins.module_utils.storage import stored_items
 from ansible_collections.celery_platform.stack.plugins.modules import (
     _uninstall,
     rabbitmq_forget,
     rabbitmq_join,
     rabbitmq_retire,
     redis_seed,
+    stored_data,
 )
 
 ONE, TWO, THREE = "rabbit@one", "rabbit@two", "rabbit@three"
@@ -80,6 +85,26 @@ def test_new_redis_follows_no_guessed_master(monkeypatch, roles, reason):
 
     with pytest.raises(LookupError, match=reason):
         redis_seed.find_master({"sentinels": [], "master_name": "", "server": {}, "nodes": ["a:1", "b:1"], "first": "", "itself": "c:1"})
+
+
+def test_discard_deletes_nothing_in_check_mode(monkeypatch):
+    module = Mock(params={"surveys": [], "discard": [{"broker": "redis"}]}, check_mode=True)
+    monkeypatch.setattr(stored_data, "UnloggedModule", lambda *_, **__: module)
+    monkeypatch.setattr(stored_data, "discard", discard := Mock())
+
+    stored_data.main()
+
+    assert (discard.called, module.exit_json.call_args.kwargs["changed"]) == (False, True)
+
+
+@pytest.mark.parametrize(("kind", "purged"), [(stored_items.QUEUED, "old"), (stored_items.DEAD_LETTER, layout.DEAD_LETTERS)])
+def test_discard_purges_only_one_kind_of_rabbitmq_queue(monkeypatch, kind, purged):
+    monkeypatch.setattr(survey, "script", lambda _, **variables: variables["Pattern"])
+
+    survey.discard(rabbit := Mock(), "shop", "old", kind)
+
+    queues = ["old", "older", layout.DEAD_LETTERS, "celery_delayed_3"]
+    assert [name for name in queues if re.match(rabbit.call_args.args[1], name)] == [purged]
 
 
 @pytest.fixture

@@ -21,6 +21,7 @@ OWN, RENEWED, FOREIGN = GENERATED.issue(["one"]), GENERATED.issue(["one"]), COMP
         pytest.param([COMPANY.certificate, *FOREIGN], [COMPANY], [], id="supplied CA signs"),
         pytest.param([COMPANY.certificate, *FOREIGN], [GENERATED], ["ca.crt", "host.crt", "host.key"], id="all foreign"),
         pytest.param([GENERATED.certificate, *FOREIGN], [GENERATED], ["host.crt", "host.key"], id="foreign pair"),
+        pytest.param([b"", OWN.certificate, FOREIGN.key], [], ["host.key"], id="foreign key beside an own certificate"),
         pytest.param([b"", b"", FOREIGN.key], [], ["host.key"], id="foreign key"),
         pytest.param([COMPANY.certificate + GENERATED.certificate], [], ["ca.crt"], id="bundle of the system"),
         pytest.param([b"\x30\x82\xff"], [], ["ca.crt"], id="not PEM"),

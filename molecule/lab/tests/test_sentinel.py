@@ -159,7 +159,7 @@ def test_passwords_change_and_redis_restarts_while_tasks_flow(cluster: Cluster) 
 @only_in_test_all
 def test_tls_is_switched_off_and_on_again(cluster: Cluster) -> None:
     for tls in (False, True):
-        settings = "-e", json.dumps({"redis_tls": tls})
+        settings = "-e", json.dumps({"redis_tls": tls, "redis_allow_lockout": True})
         cluster.application.converge(*settings)
         for port in (REDIS, SENTINEL):
             assert cluster.say("data1", port, "PING", tls=False)[0].startswith("-NOAUTH") != tls
