@@ -49,8 +49,8 @@ rules:
   - variable: redis_allow_lockout
     that: redis_allow_lockout | bool or __redis.setup.refusals | default([]) | length == 0
     problem: >-
-      is false, but this run would lock out clients on {{ inventory_hostname }} whose settings it cannot update. {{ __redis.setup.refusals
-      | join(' ') }} Nothing was changed
+      is false, but this run would lock out clients on {{ inventory_hostname }}. {{ __redis.setup.refusals | join(' ') }}
+      A deploy cannot update their settings
     file: none, set it on the command line
     allowed: >-
       a change that these clients can follow. Restore the setting, or move or stop the clients first. To proceed and update them yourself
