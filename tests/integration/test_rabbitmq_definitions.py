@@ -17,7 +17,9 @@ from uuid import uuid4
 import pytest
 from amqp import Message
 from amqp.exceptions import AccessRefused, NotAllowed, PreconditionFailed
+from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq import programs
 from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq import survey as rabbitmq_survey
+from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.erlang import script
 from ansible_collections.celery_platform.stack.plugins.module_utils.storage import stored_items
 from ansible_collections.celery_platform.stack.plugins.modules import rabbitmq_definitions
 from celery import Celery
@@ -33,12 +35,12 @@ from celery_platform._dead_letters.rabbitmq_store import RabbitStore
 from celery_platform._resilience import rabbitmq_lanes
 from celery_platform.settings import Settings
 from support import REPOSITORY
-from support.brokers import rabbitmq_node
+from support.brokers import rabbitmq, rabbitmq_node
 from support.sites import Site
 from support.targets import only_in_test_all
 from support.waiting import wait_for
 
-__all__ = ["rabbitmq_node"]
+__all__ = ["rabbitmq", "rabbitmq_node"]
 
 PLAY = """
 - hosts: localhost
@@ -258,6 +260,18 @@ def test_a_queue_that_is_no_longer_wanted_goes_once_no_task_is_for_it(
     found = definitions(control, "retired")
     assert not [item for items in found.values() for item in items if "old" in item.values()]
     assert define(*fewer)["changes"] == []
+
+
+def test_queue_that_receives_a_task_after_the_comparison_is_kept(rabbitmq: tuple[str, Control], control: Control) -> None:
+    vhost = rabbitmq[0].rpartition("/")[2]
+    with Connection(rabbitmq[0], password="guest", transport_options={"confirm_publish": True}) as connection:
+        for name in ("empty", "filled"):
+            connection.default_channel.queue_declare(name, durable=True, auto_delete=False, arguments={"x-queue-type": "quorum"})
+        connection.default_channel.basic_publish(Message("task"), routing_key="filled")
+
+    outcome = control("eval", script(programs.REMOVE_QUEUES, User="test", Keys=[(vhost, "empty"), (vhost, "filled")]))
+
+    assert outcome.replace(" ", "") == "[{ok,0},full]"
 
 
 def test_queue_that_empties_during_an_import_does_not_fail_it(monkeypatch):

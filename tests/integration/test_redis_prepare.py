@@ -209,6 +209,13 @@ def test_bad_configuration_is_refused_before_any_change(host, options, message):
     assert {path: path.read_bytes() for path in host.folder.rglob("*") if path.is_file()} == before
 
 
+def test_acl_file_of_others_is_not_overwritten(host):
+    host.acl.write_text("user team on >theirs ~* +@all\n")
+    with pytest.raises(redis_prepare.Refused, match="was not written by Celery Platform"):
+        host.prepare()
+    assert host.acl.read_text() == "user team on >theirs ~* +@all\n"
+
+
 def test_databases_can_be_lowered_below_an_emptied_one(host):
     host.deploy()
     host.client(db=9).set("key", 1)

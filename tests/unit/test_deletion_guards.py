@@ -8,6 +8,7 @@ import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.formats import layout
 from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq import survey
 from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.cli import RabbitError
+from ansible_collections.celery_platform.stack.plugins.module_utils.redis.repair import Replication
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases import uninstall
 from ansible_collections.celery_platform.stack.plugins.module_utils.storage import stored_items
 from ansible_collections.celery_platform.stack.plugins.modules import (
@@ -15,6 +16,7 @@ from ansible_collections.celery_platform.stack.plugins.modules import (
     rabbitmq_forget,
     rabbitmq_join,
     rabbitmq_retire,
+    redis_restart,
     redis_seed,
     stored_data,
 )
@@ -85,6 +87,28 @@ def test_new_redis_follows_no_guessed_master(monkeypatch, roles, reason):
 
     with pytest.raises(LookupError, match=reason):
         redis_seed.find_master({"sentinels": [], "master_name": "", "server": {}, "nodes": ["a:1", "b:1"], "first": "", "itself": "c:1"})
+
+
+def test_repair_does_not_promote_a_replica_that_the_sentinels_take_for_the_master(tmp_path, monkeypatch):
+    """Its disk may have been replaced, and the other servers would copy its empty data."""
+    (state := tmp_path / "state.conf").write_text("replicaof b 1\n")
+    monkeypatch.setattr(Replication, "_views", lambda _: [{"ip": "a", "port": "1"}])
+
+    assert Replication({}, str(state), "a:1", ["a:1", "b:1"], ["a:2"], "celery").master() == "b:1"
+
+
+def test_master_is_not_handed_over_to_a_replica_that_lacks_writes(monkeypatch):
+    client = Mock(role=lambda: "master", info=lambda _: {"connected_slaves": "1"})
+    for name, value in {
+        "PAUSE": 1,
+        "_masters": Mock(),
+        "_caught_up": lambda _: False,
+        "_failover": Mock(side_effect=AssertionError),
+    }.items():
+        monkeypatch.setattr(redis_restart, name, value)
+
+    with pytest.raises(TimeoutError, match="a replica to catch up"):
+        redis_restart.hand_over(client, {"sentinels": ["a:2"], "state": "restarted", "stay": []})
 
 
 def test_discard_deletes_nothing_in_check_mode(monkeypatch):
