@@ -4,13 +4,24 @@ from __future__ import annotations
 
 import time
 from contextlib import suppress
+from dataclasses import replace
+from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 import redis
+from kombu import Connection
 
+from celery_platform._brokers.rabbitmq import held
 from celery_platform._brokers.redis.lua import Script
 from celery_platform._dead_letters.redis_store import RedisStore
+from celery_platform._operations import migration, plain_brokers, transfer
+from celery_platform._operations.plain_results import Results
+from celery_platform._resilience import hold_writer
+from celery_platform._results import chords
+from celery_platform.settings import Settings
 from support.shop import letter, shop, store_of
+from support.waiting import wait_for
 
 __all__ = ["shop"]
 
@@ -64,3 +75,94 @@ def test_only_chosen_and_replayed_dead_letters_leave_rabbitmq(shop, monkeypatch)
     assert store.replay(["other"]) == 0
 
     assert [kept.id for kept in store.list()] == ["other"]
+
+
+@pytest.fixture
+def source(redis_url):
+    """Return the application and the settings of a Redis broker with one waiting task."""
+    settings = Settings(application="shop:app", broker_url=f"{redis_url}/3", queues=("default",))
+    app, settings = transfer.source_app(settings, settings.broker_url, "")
+    app.send_task("works", queue="default")
+    yield app, settings
+    app.close()
+
+
+def waiting(redis_url):
+    client = redis.Redis.from_url(f"{redis_url}/3")
+    return client.llen("default") + client.hlen("unacked")
+
+
+def test_move_leaves_refused_tasks_and_dead_letters_in_the_source(source, redis_url, monkeypatch):
+    app, settings = source
+    RedisStore(app).add(letter())
+    refusal = Mock(side_effect=transfer.Unmovable("it is refused"))
+    monkeypatch.setattr(transfer, "deliver", refusal)
+    monkeypatch.setattr(transfer, "move_pauses", Mock())
+
+    with pytest.raises(LookupError, match="2 messages remain"):
+        transfer.transfer(settings.broker_url, "", app, Mock(add=refusal), replace(settings, broker_url="redis://127.0.0.1:1/0"))
+
+    assert (waiting(redis_url), len(RedisStore(app).list())) == (1, 1)
+
+
+def test_task_is_not_returned_to_a_queue_that_plain_celery_lacks(source, redis_url):
+    application = Mock(control=Mock(ping=lambda timeout: []))
+
+    outcome = migration.move_back(Mock(publish=lambda original: False), None, application, source[1])
+
+    assert (outcome.remaining.total(), waiting(redis_url)) == (1, 1)
+
+
+def test_task_that_is_not_accepted_stays_in_plain_rabbitmq(rabbitmq):
+    with Connection(rabbitmq[0], password="guest", transport_options={"confirm_publish": True}) as connection:
+        connection.default_channel.queue_declare("celery", durable=True, auto_delete=False)
+        for id in ("accepted", "refused"):
+            connection.Producer().publish([], routing_key="celery", headers={"id": id})
+
+        plain_brokers.PlainRabbitMQ(connection).drain(
+            ["celery"], lambda tasks: [key for key, task in tasks.items() if task.id == "accepted"]
+        )
+
+        assert wait_for("the task", lambda: connection.default_channel.basic_get("celery")).headers["id"] == "refused"
+
+
+@on_redis
+@pytest.mark.parametrize(("state", "is_kept"), [("SUCCESS", True), ("RETRY", False)])
+def test_returned_task_keeps_its_final_result(shop, redis_url, state, is_kept):
+    app, original = shop.producer(), letter().original
+    app.backend.store_result(original.id, None, state)
+
+    Results(redis.Redis.from_url(f"{redis_url}/2"), "", app).prepare_export(original)
+
+    assert bool(app.backend.client.get(app.backend.get_key_for_task(original.id))) is is_kept
+
+
+@on_redis
+def test_chord_that_is_still_being_sent_keeps_its_results(shop):
+    backend = shop.producer().backend
+    backend.client.rpush(results := backend.get_key_for_group("group", ".j"), "result")
+
+    chords.maintain_chord(backend, Mock(group="group"))
+
+    assert backend.client.llen(results) == 1
+
+
+def test_purge_spares_the_held_tasks_of_other_queues(monkeypatch):
+    monkeypatch.setattr(held, "list_lanes", lambda channel: [SimpleNamespace(queue=queue) for queue in ("default", "other")])
+    monkeypatch.setattr(held, "length", Mock(return_value=1))
+    monkeypatch.setattr(held, "name_of", lambda lane: lane.queue)
+
+    held.purge(channel := Mock(queue_purge=Mock(return_value=1)), "default")
+
+    channel.queue_purge.assert_called_once_with("default")
+
+
+def test_task_that_cannot_be_held_is_republished_before_it_is_acknowledged(monkeypatch):
+    writer, message = hold_writer.HoldWriter(Mock(), Mock(), Mock(hold=Mock(side_effect=hold_writer.Blocked()))), Mock(delivery_info={})
+    monkeypatch.setattr(hold_writer, "queue_of", lambda message: "default")
+    monkeypatch.setattr(writer, "_republish", republish := Mock())
+    writer._pending.append((message, "works"))
+
+    writer._write_window()
+
+    assert (republish.called, message.ack.called) == (True, False)
