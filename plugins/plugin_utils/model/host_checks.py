@@ -19,7 +19,7 @@ from .section import Section, as_data, derived
 #: The files of module_utils that the timer imports, besides the package `health`.
 LIBRARY = (
     *(f"host/{name}" for name in ("certificate_fields", "listeners", "ownership", "safe_paths", "service_health", "systemctl")),
-    *(f"host/{name}" for name in ("checks_layout", "systemd_units", "text", "unit_files", "verified_files")),
+    *(f"host/{name}" for name in ("checks_layout", "systemd_units", "text", "tls_handshake", "unit_files", "verified_files")),
     *("formats/receivers", "redis/client", "redis/__init__", "releases/service_state"),
 )
 #: The hosts of a group that check an application's work. The second reports while the workers of the first are down.
