@@ -12,6 +12,7 @@ import pytest
 import redis
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 from ansible_collections.celery_platform.stack.plugins.module_utils.probes import redis_setup
+from ansible_collections.celery_platform.stack.plugins.module_utils.redis.acl import Record
 from ansible_collections.celery_platform.stack.plugins.module_utils.redis.client import connect
 
 from support.authority import Authority
@@ -148,6 +149,13 @@ def test_takeover_reports_eviction_and_locked_out_clients(host):
     host.config.write_text(host.config.read_text() + "requirepass old\n")
     assert host.inspect()["report"][-1].endswith("can reconnect.")
     assert "redis_requirepass" in host.inspect(keep_default_login=False)["lost_connections"][0][3]
+
+
+@pytest.mark.parametrize("kept", [[], ["legacy"]])
+def test_acl_file_is_removable_only_without_users_of_others(host, kept):
+    Record(managed=["orders"], kept=kept).write(str(host.folder / "a"))
+
+    assert bool(host.inspect()["removable"]) is not bool(kept)
 
 
 @pytest.mark.parametrize("is_allowed", ["false", "true"])

@@ -8,6 +8,7 @@ from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import Mock
 
+import click
 import pytest
 import redis
 from kombu import Connection
@@ -15,6 +16,8 @@ from kombu import Connection
 from celery_platform._brokers.rabbitmq import held
 from celery_platform._brokers.redis.lua import Script
 from celery_platform._dead_letters.redis_store import RedisStore
+from celery_platform._execution import prefetched
+from celery_platform._legacy import delay_cycles
 from celery_platform._operations import migration, plain_brokers, transfer
 from celery_platform._operations.plain_results import Results
 from celery_platform._resilience import hold_writer
@@ -166,3 +169,24 @@ def test_task_that_cannot_be_held_is_republished_before_it_is_acknowledged(monke
     writer._write_window()
 
     assert (republish.called, message.ack.called) == (True, False)
+
+
+def test_copies_of_delayed_tasks_are_kept_while_a_delay_queue_is_blocked(monkeypatch):
+    for name in ("verified_counts", "_send_probe", "_collect"):
+        monkeypatch.setattr(delay_cycles, name, Mock())
+    monkeypatch.setattr(delay_cycles, "_remaining", lambda *_: 0)
+    monkeypatch.setattr(delay_cycles, "POLL_INTERVAL", 0)
+
+    with pytest.raises(click.ClickException, match="still blocked"):
+        delay_cycles.finish(channel := Mock(), Mock(), timeout=-1)
+
+    assert not channel.queue_delete.called
+
+
+def test_prefetched_task_whose_copy_is_refused_is_requeued(monkeypatch):
+    monkeypatch.setattr(prefetched, "Original", Mock())
+    message = Mock(delivery_tag=1, delivery_info={})
+
+    prefetched.give_back(Mock(send=Mock(side_effect=ConnectionError)), "default", [message])
+
+    assert (message.requeue.called, message.ack.called) == (True, False)
