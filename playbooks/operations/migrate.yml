@@ -13,7 +13,8 @@
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Read the shared variables
+    - &variables
+      name: Read the shared variables
       ansible.builtin.import_role:
         name: celery_platform.stack.site
 
@@ -77,9 +78,13 @@
       become: true
       register: __migrate_drain
 
-    - name: Read the host's takeovers
+    - name: Read the host's takeovers and producer services
       ansible.builtin.set_fact:
         __migrate_takeovers: "{{ site_takeover | select('in', group_names) }}"
+        __migrate_producer:
+          application: "{{ celery_app_name if 'celery_producer' in group_names else '' }}"
+          units: "{{ celery_producer_units }}"
+          restarts: "{{ celery_producer_restart | bool }}"
 
     - name: Read which steps are needed
       celery_platform.stack._operation:
@@ -91,7 +96,7 @@
           hosts: "{{ __migration.hosts }}"
           assigned: "{{ __site.assigned_hosts }}"
           check: "{{ ansible_check_mode }}"
-        by_host: {records: __migrate_record, deployed: __migrate_deployed, drains: __migrate_drain}
+        by_host: {records: __migrate_record, deployed: __migrate_deployed, drains: __migrate_drain, producers: __migrate_producer}
       run_once: true
       register: __migrate
 
@@ -108,9 +113,7 @@
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Read the shared variables
-      ansible.builtin.import_role:
-        name: celery_platform.stack.site
+    - *variables
 
     - name: Check the old deployment
       ansible.builtin.import_tasks: tasks/migration_plan.yml
@@ -152,9 +155,7 @@
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Read the shared variables
-      ansible.builtin.import_role:
-        name: celery_platform.stack.site
+    - *variables
 
     # prepare.yml has checked the other hosts.
     - name: Check that the application starts on new hosts
@@ -168,6 +169,26 @@
 - name: Replace the old workers
   import_playbook: _cutover.yml
   when: __migrate.confirmed
+
+# The producers' tasks wait in the old broker until the next move, so they must not wait for the rest of the deploy.
+- name: Configure the application's producers
+  import_playbook: ../_producers.yml
+  when: __migrate.deploys and __migrate_producer.application == __migrate.application
+
+- name: Move the producers' last tasks
+  hosts: "{{ groups | celery_platform.stack._hosts('celery_worker') if groups['celery_producer'] | default([]) else '!all' }}"
+  vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - *variables
+
+    - name: Move the old tasks and results
+      ansible.builtin.import_tasks: tasks/migration_move.yml
+      vars:
+        __migrate_follow: 0
+      when: __migrate.deploys and __migration.is_host
 
 - name: Configure the firewall
   import_playbook: ../_firewall.yml
@@ -184,9 +205,7 @@
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Read the shared variables
-      ansible.builtin.import_role:
-        name: celery_platform.stack.site
+    - *variables
 
     - name: Move the old tasks and results
       ansible.builtin.import_tasks: tasks/migration_move.yml
@@ -194,7 +213,15 @@
         __migrate_follow: "{{ migrate_follow }}"
       when: __migrate.confirmed and __migration.is_host
 
+    - name: Read whose tasks still wait
+      celery_platform.stack._operation:
+        name: migrate
+        call: migrate.conclusion
+        facts: {plan: "{{ __migrate }}", workers: "{{ __migrate_switch.text }}", moved: "{{ __migrate_moved.moved }}"}
+      when: __migrate.confirmed and __migration.is_host
+      register: __migrate_conclusion
+
     - name: Show the next step
       ansible.builtin.debug:
-        msg: "{{ __migrate_switch.text }}"
+        msg: "{{ __migrate_conclusion.text }}"
       when: __migrate.confirmed and __migration.is_host

@@ -243,7 +243,7 @@ class Inspection:
         remaining = int(max(0, contents.workers - (self._selection.workers() if self.options["stage"] == "running" else 0)))
         if remaining > self.options["other_workers"]:
             yield (
-                f"The old broker has {counted(remaining, 'connected worker')} outside migrate_units, whose tasks could run twice. "
+                f"The old broker has {counted(remaining, 'connected worker')} that the migration would not stop, so tasks could run twice. "
                 "Add each worker's service to migrate_units and its host to the group plain_celery, or stop the worker. "
                 "If it serves another application, set migrate_other_workers."
             )

@@ -61,8 +61,8 @@ def test_dry_run_counts_tasks_workers_and_results_and_changes_no_key(tmp_path, p
             "  Queue mail: 22 queued, 0 unacknowledged",
             f"Results {url}: 1 result, 1 unfinished chord",
         ]
-        assert "1 connected worker outside migrate_units" in inspect(url).problems
-        assert "1 connected worker outside migrate_units" in inspect(url, units=[UNIT], stage="stopped").problems
+        assert "1 connected worker that the migration would not stop" in inspect(url).problems
+        assert "1 connected worker that the migration would not stop" in inspect(url, units=[UNIT], stage="stopped").problems
         assert inspect(url, other_workers=1).problems == ""
         assert old.run("value = len(app.control.ping(limit=1, timeout=30))") == 1
         assert "ERROR" not in old.log()

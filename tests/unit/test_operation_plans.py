@@ -176,10 +176,12 @@ def stats(*existing):
     return {host: {"stat": {"exists": host in existing}} for host in ("app", "data")}
 
 
-def migration(sure=True, check=False, recorded=(), applications=(), drained=()):
+def migration(sure=True, check=False, recorded=(), applications=(), drained=(), units=(), restarts=True):
     facts = {"application": "shop", "host": "app", "hosts": ["app"], "assigned": ["app", "data"], "check": check}
     found = {"records": stats(*recorded), "deployed": {"app": {"applications": applications}}, "drains": stats(*drained)}
-    return migrate.plan({"sure": sure}, **facts, **found)
+    producers = {"web": {"application": "shop", "units": units, "restarts": restarts}}
+    producers["other"] = {"application": "mail", "units": ["mail.service"], "restarts": True}
+    return migrate.plan({"sure": sure}, **facts, **found, producers=producers)
 
 
 DEPLOYED = {"recorded": ["app", "data"], "applications": ["shop"]}
@@ -231,6 +233,28 @@ def test_switch_stops_the_selected_services_and_describes_the_outcome(state, sel
     assert (switch["stops"], switch["takes_redis"], switch["takes_rabbitmq"]) == (stops, True, False)
     assert all(outcome in text for text in (switch["text"], switch["notes"]["commit"], switch["notes"]["after"]))
     assert ("still running" in switch["notes"]["before"]) == stops
+
+
+@pytest.mark.parametrize(("state", "asks"), [({}, True), ({"units": ["web.service"]}, False), (DEPLOYED, False)])
+def test_first_dry_run_asks_for_the_producers(state, asks):
+    assert ("celery_producer_units" in migration(check=True, **state)["dry_run_text"]) == asks
+
+
+@pytest.mark.parametrize(
+    ("state", "moved", "expected"),
+    [
+        ({}, [], "The tasks of all producers, such as your web servers, now wait"),
+        ({"units": ["web.service"]}, [], "their tasks were moved: web.service on web.\nIf nothing else sends tasks, nothing is left"),
+        ({"units": ["web.service"], "restarts": False}, [], "The tasks of web.service on web now wait"),
+        (DEPLOYED, ["mail: 2"], "Otherwise their next tasks wait"),
+        (DEPLOYED, ["results copied: 3"], "No task waited in the old broker, so nothing is left to do"),
+    ],
+)
+def test_migration_ends_by_saying_whose_tasks_wait(state, moved, expected):
+    text = migrate.conclusion({}, plan=migration(**state), workers="They run.", moved=moved)["text"]
+
+    assert text.startswith("They run.\n")
+    assert expected in text
 
 
 def test_migration_preview_lists_the_steps_in_order():

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import Any
@@ -37,6 +38,7 @@ def plan(
     records: ByHost,
     deployed: ByHost,
     drains: ByHost,
+    producers: ByHost,
 ) -> dict[str, Any]:
     """Decide whether the run deploys. A later run only collects late tasks, and must not deploy new code or settings as a side effect.
 
@@ -50,13 +52,28 @@ def plan(
         records: the stat of the settings record. Only a complete deploy writes it, so an interrupted deploy is repeated.
         deployed: the result of `celery_deployed`.
         drains: the stat of the drain marker.
+        producers: the `application` and the `units` of each host in celery_producer, and whether a deploy `restarts` them.
 
     Returns:
-        The first three facts, and `confirmed`, `is_new`, `deploys`, the `drained` hosts and the `dry_run_text`.
+        The first three facts, and `confirmed`, `is_new`, `deploys`, the `drained` hosts, the `dry_run_text`, and the application's
+        producer services, which are either `switched` by a deploy or `awaiting_restart`.
     """
     confirmed = options["sure"] and not check
     is_new = application not in deployed[host]["applications"] or not all(records[name]["stat"]["exists"] for name in assigned)
+    services = {
+        f"{unit} on {name}": producer["restarts"]
+        for name, producer in producers.items()
+        if producer["application"] == application
+        for unit in producer["units"]
+    }
     text = f"This was a dry run, and nothing was changed. To migrate, run `{command('migrate --yes')}`."
+    if is_new:
+        text += " The application is then built and checked before the old workers stop."
+    if is_new and not services:
+        text += (
+            "\nThe inventory lists no producer, so the tasks of your web servers would wait from the switch until you forward them. "
+            "First add these servers to the group celery_producer, and their services to celery_producer_units."
+        )
     return {
         "application": application,
         "host": host,
@@ -65,7 +82,9 @@ def plan(
         "is_new": is_new,
         "deploys": confirmed and is_new,
         "drained": [name for name in hosts if drains[name]["stat"]["exists"]],
-        "dry_run_text": f"{text} The application is then built and checked before the old workers stop." if is_new else text,
+        "dry_run_text": text,
+        "switched": [name for name, restarts in services.items() if restarts],
+        "awaiting_restart": [name for name, restarts in services.items() if not restarts],
     }
 
 
@@ -80,8 +99,8 @@ def switch(_: Facts, *, plan: Facts, units: Sequence[Facts], surveys: ByHost, ta
             looks complete on the host, but still restarts the server.
 
     Returns:
-        `services`, whether the switch `stops` a running one, `takes_redis`, `takes_rabbitmq`, the final `text`, and `notes` on the
-        state that a failure leaves in each phase.
+        `services`, whether the switch `stops` a running one, `takes_redis`, `takes_rabbitmq`, the workers' final state as `text`, and
+        `notes` on the state that a failure leaves in each phase.
     """
     services = [units[position] for position in surveys[plan["host"]]["selected"]]
     stops = any(service["state"] == "running" for service in services)
@@ -99,7 +118,7 @@ def switch(_: Facts, *, plan: Facts, units: Sequence[Facts], surveys: ByHost, ta
         "stops": stops,
         "takes_redis": not taken.isdisjoint(("redis", "redis_sentinel")),
         "takes_rabbitmq": "rabbitmq" in taken,
-        "text": f"{outcome} Run this command again after the last producer has switched to the new settings.",
+        "text": outcome,
         "notes": {
             "before": f"The migration failed before the switch, and this run moved no task. {old_workers}",
             "during": "The migration ended during the switch. Each host restarts its old workers when this run's deploy lock is released "
@@ -180,6 +199,39 @@ def guard(_: Facts, *, plan: Facts, services: Sequence[Facts], surveys: ByHost, 
     if problems := [*surveys[plan["host"]]["problems"], *locked_out]:
         raise RefusedError("\n".join(["The migration cannot start; nothing was changed on any host.", *(f"- {one}" for one in problems)]))
     return {}
+
+
+def conclusion(_: Facts, *, plan: Facts, workers: str, moved: Sequence[str]) -> dict[str, str]:
+    """Return the last `text` of a migration, which says whose tasks still wait.
+
+    Args:
+        plan: the result of `plan`.
+        workers: the `text` of `switch`.
+        moved: the counts of the run's last move, as `plain_celery_move` returns them.
+    """
+    # The labels of the other counts have two words.
+    has_moved_tasks = any(re.fullmatch(r"\S+: \d+", line) for line in moved)
+    forward = f"`{command('migrate --yes --follow 600')}` forwards them for ten minutes"
+    if plan["deploys"] and plan["awaiting_restart"]:
+        text = f"The tasks of {', '.join(plan['awaiting_restart'])} now wait in the old broker. Restart these services, and migrate again."
+    elif plan["deploys"] and plan["switched"]:
+        text = (
+            f"These producers have the new settings, and their tasks were moved: {', '.join(plan['switched'])}.\n"
+            f"If nothing else sends tasks, nothing is left to do. The tasks of any other producer now wait in the old broker; {forward}."
+        )
+    elif plan["deploys"]:
+        text = (
+            f"The tasks of all producers, such as your web servers, now wait in the old broker; {forward}.\n"
+            "Give the producers the new settings, and migrate again."
+        )
+    elif has_moved_tasks:
+        text = (
+            "The old broker's tasks were moved. If their producers now have the new settings, nothing is left to do.\n"
+            f"Otherwise their next tasks wait in the old broker; {forward}."
+        )
+    else:
+        text = f"No task waited in the old broker, so nothing is left to do. `{command('status')}` reports any that arrive later."
+    return {"text": f"{workers}\n{text}"}
 
 
 def failure(
