@@ -34,6 +34,7 @@ options:
     default: []}
   running: {description: systemd units that should be active and enabled., type: list, elements: str, default: []}
   groups: {description: Groups to list the members of., type: list, elements: str, default: []}
+  plain_celery: {description: The import path of an application that may run on plain Celery., type: str, default: ""}
 author: Celery Platform
 """
 
@@ -70,6 +71,10 @@ missing_packages:
   type: list
 paths:
   description: Those paths that exist.
+  returned: always
+  type: list
+plain_celery:
+  description: The units, or else C(pid:NUMBER), of the workers and beats that run the package of I(plain_celery).
   returned: always
   type: list
 ports:

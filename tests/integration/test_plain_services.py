@@ -129,6 +129,7 @@ def hold(old, file):
 
 def test_only_proven_or_named_services_are_selected(site):
     both = ["supervisor:beat", "supervisor:worker"]
+    assert [len(Table.read().services_of(name)) > 0 for name in ("shop.celery:app", "shopping")] == [True, False]
     assert outcome(site.select()) == (both, "")
     assert outcome(site.select("supervisor:shop:*", "supervisor:beat")) == (both, "")
     assert outcome(site.select(database=3)) == ([], "")

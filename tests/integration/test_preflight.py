@@ -868,6 +868,14 @@ def test_a_ca_that_ends_soon_is_refused_unless_it_is_being_replaced(tmp_path: Pa
     assert judge(pki_next_ca=True) == []
 
 
+def test_first_deploy_warns_about_the_applications_plain_celery(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(PROBE["host"], "plain_celery", ["celerybeat.service"])
+    here = site(tmp_path)
+
+    assert here.judge() == []
+    assert re.search(r"on plain Celery: celerybeat\.service\. .* migrate` instead", " ".join(here.warnings))
+
+
 @pytest.mark.parametrize(("deployed", "free", "refused"), [(True, 100, False), (True, 10, True), (False, 100, True)])
 def test_nearly_full_disk_does_not_block_a_repair(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, deployed: bool, free: int, refused: bool

@@ -30,6 +30,7 @@ SETTINGS = {
 WORKERS = [{"name": "mail", "arguments": ["--prefetch-multiplier=4", "--queues=other", "worker.task_acks_late=no"]}]
 COMPANIONS = [{"name": "sweep", "schedule": "daily"}, {"name": "web", "hosts": "other"}]
 DEBIAN = {"distribution": "Debian", "distribution_major_version": "13", "architecture": "../x86_64"}
+PLAIN_BEAT = {"host": {"plain_celery": ["beat.service"]}}
 
 
 def probe(**ownership):
@@ -40,6 +41,9 @@ def probe(**ownership):
 CASES = [
     ("probe.used_ports", {"__common_probe": {"ownership": {"ports": [80]}}}, [80]),
     ("fresh_probe.paths", {"__common_probe": {"host": {"paths": ["/a"]}}, "__site_follows_preflight": True}, ["/a"]),
+    ("migration.competitors", {"__common_probe": PLAIN_BEAT}, ["beat.service"]),
+    ("migration.competitors", {"__common_probe": PLAIN_BEAT, "inventory_hostname": "data"}, ["beat.service"]),
+    ("migration.competitors", {"__common_probe": PLAIN_BEAT | {"ownership": {"applications": {"shop": {}}}}}, []),
     ("site.machine", {"inventory_hostname": "alias"}, "app"),
     ("site.hosts_by_application", {}, {"shop": ["app"], "billing": ["alias"]}),
     ("site.reads_source", {"ansible_run_tags": ["redis", "prometheus_rules"], "site_keep_release": False}, False),

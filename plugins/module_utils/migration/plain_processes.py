@@ -208,6 +208,12 @@ class Table(dict[int, Process]):
         by_pid = {process.pid: process for process in processes}
         return [process for process in by_pid.values() if by_pid.keys().isdisjoint(self.ancestors(process))]
 
+    def services_of(self, application: str) -> list[str]:
+        """Return the units, or else the PIDs, of the workers and beats that run the package of an application such as `shop.celery:app`."""
+        package = re.split("[.:]", application)[0]
+        main = self.topmost(process for process in self.values() if process.kind in (WORKER, EMBEDDED, BEAT))
+        return sorted({process.unit or f"pid:{process.pid}" for process in main if process.application.partition(".")[0] == package})
+
     def divide(self, members: list[Process]) -> tuple[list[Process], list[Process]]:
         """Return the main Celery processes of a service, and its processes that have another purpose."""
         main = self.topmost(process for process in members if process.kind)

@@ -17,6 +17,7 @@ from ..host import safe_paths, systemctl
 from ..host.addresses import is_own, resolve
 from ..host.listeners import LISTEN, sockets_in
 from ..host.ownership import is_managed
+from ..migration.plain_processes import Table
 
 #: dpkg's list of packages (dpkg(1)).
 STATUS = Path("/var/lib/dpkg/status")
@@ -194,6 +195,7 @@ ARGUMENTS = {
     "python_path": {"type": "list", "elements": "path", "default": []},
     "running": {"type": "list", "elements": "str", "default": []},
     "groups": {"type": "list", "elements": "str", "default": []},
+    "plain_celery": {"type": "str", "default": ""},
 }
 
 
@@ -219,5 +221,6 @@ def probe(module: AnsibleModule) -> dict[str, Any]:
         "pythons": {python: version for python in dict.fromkeys(asked["pythons"]) if (version := python_version(module, python))},
         "running": [unit for unit in asked["running"] if is_running(systemctl.run(module, *state, unit).output)],
         "groups": {group: members(group) for group in asked["groups"]},
+        "plain_celery": Table.read().services_of(asked["plain_celery"]) if asked["plain_celery"] else [],
         "units": [found | {"lacks": lacking(module, found, asked["python_modules"], asked["python_path"])} for found in services],
     }

@@ -61,6 +61,15 @@ class Migration(Section):
         return [unit for host in hosts for unit in self.settings.items("__migrate_units", "units", host=host, default=[])]
 
     @derived
+    def competitors(self) -> list[str]:
+        """The host's plain Celery services that the application's first deploy would leave running."""
+        probe, name = self.model.probe.optional, self.settings.text("celery_app_name", default="")
+        hosts = self.model.site.service_hosts_by_application.get(name, []) if probe.plain_celery else []
+        # A host without the application's services cannot tell whether it has been deployed.
+        probes = [probe] if self.settings.host in hosts else [probe.of(host) for host in hosts if host in self.settings.play_hosts]
+        return probe.plain_celery if probes and not any(name in one.applications for one in probes) else []
+
+    @derived
     def variables(self) -> list[str]:
         """The names of the environment variables that the new workers receive."""
         of_workers = [name for worker in self.settings.items("celery_worker_list") for name in worker.get("environment") or ()]

@@ -6,7 +6,18 @@ probes:
     arguments:
       claims: "{{ (__probe.roles | default([]) + common_roles) | unique | select('in', __site_claims)
         | map('extract', __site_claims) | flatten }}"
+  # The old beat may run on any host, such as a web server. A migration stops these services itself.
+  - name: host
+    module: probe_host
+    when: celery_app_application is defined and __migrate is not defined
+    arguments:
+      plain_celery: "{{ celery_app_application }}"
 warnings:
+  - that: __migration.competitors | default([]) | length == 0
+    text: >-
+      {{ inventory_hostname }} runs {{ celery_app_name }} on plain Celery: {{ __migration.competitors | join(', ') }}. A deploy leaves
+      these running with their own queues, and a second beat would repeat the schedule. To replace them, use
+      `{{ 'migrate' | celery_platform.stack._command }}` instead; see docs/how-to/migration.md.
   - that: __site.release.untested is not defined
     text: Celery Platform is not tested on {{ __site.release_name }}.
 rules:
