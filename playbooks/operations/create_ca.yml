@@ -41,8 +41,3 @@
       ansible.builtin.import_role: {name: celery_platform.stack.pki, tasks_from: ca.yml, rolespec_validate: false}
       vars: {__pki_is_new: "{{ not pki_next_ca | bool }}"}
       when: not ansible_check_mode
-
-    - name: Show the next step
-      ansible.builtin.debug:
-        msg: Commit and push {{ pki_ca_directory | relpath }}. Its keys are encrypted with pki_ca_passphrase.
-      when: not ansible_check_mode

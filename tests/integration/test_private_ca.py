@@ -144,7 +144,7 @@ def test_next_ca_is_created_without_hosts_and_leaves_a_shared_ca_alone(tmp_path)
     inventory = json.dumps({"pki": {"hosts": {"one": host}}})
     command, pki = ["celery_platform.stack.operations.create_ca", "-i", "shop/staging.yml"], project.folder / "shop/pki"
     project.write({"shop/staging.yml": inventory})
-    project.play(*command)
+    assert "Commit and push shop/pki." in project.run("ansible-playbook", *command)
     shared = {path.name: path.read_text() for path in pki.iterdir()}
     project.write({"shop/production.yml": inventory})
 

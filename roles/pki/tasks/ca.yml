@@ -64,3 +64,9 @@
       loop_control:
         label: "{{ item.item }}"
       no_log: true
+      register: __pki_ca_created
+
+    - name: Show that the CA must be committed
+      ansible.builtin.debug:
+        msg: Created the private CA. Commit and push {{ pki_ca_directory | relpath }}. Its keys are encrypted with pki_ca_passphrase.
+      when: __pki_ca_created is changed and groups['lab'] | default([]) | length == 0
