@@ -33,7 +33,7 @@
 
     - name: Show the names of the generated secrets
       vars:
-        __file: "{{ __secrets.vault | relpath('.' | celery_platform.stack.output_path) }}"
+        __file: "{{ __secrets.vault | relpath | quote }}"
       ansible.builtin.debug:
         msg: |-
           Written to {{ __file }}: {{ __secrets.missing | join(', ') }}.

@@ -79,6 +79,12 @@ def test_encryption_keys_are_a_list_of_one_that_the_runtime_takes(inventory: Pat
     )
 
 
+def test_advised_vault_command_names_the_file_from_the_users_directory(inventory: Path) -> None:
+    done = subprocess.run(command(inventory), cwd=inventory.parent, capture_output=True, text=True, stdin=subprocess.DEVNULL)
+
+    assert "vault encrypt inventory/group_vars/all/vault.yml" in done.stdout, done.stdout + done.stderr
+
+
 def test_a_new_file_is_the_example_with_random_values_for_its_owner_only(inventory: Path) -> None:
     code, output = make_secrets(inventory)
 

@@ -53,4 +53,4 @@
         {{ __compose_shown }} logs {{ celery_worker_list[0].name }}
         {{ __compose_shown }} down
   vars:
-    __compose_shown: "{{ compose_directory | relpath(__site_collection) }}/compose"
+    __compose_shown: "{{ compose_directory | relpath }}/compose"
