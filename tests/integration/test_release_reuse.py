@@ -66,7 +66,7 @@ def package(name: str, version: str, *needs: str, files: tuple[str, ...] = (), b
 
 
 def test_code_change_needs_no_index_and_no_build_packages(site: Site, apt_installs: list[list[str]]) -> None:
-    first = deploy(site, packages=["gcc"], python_path=["."])
+    first = deploy(site, packages=["gcc"])
     shutil.rmtree(site.index)
     write(site.source, {"src/inner.py": ""})
 
@@ -74,7 +74,7 @@ def test_code_change_needs_no_index_and_no_build_packages(site: Site, apt_instal
 
     assert shares(first, second)
     assert (apt_installs, site.messages) == ([["gcc"]], [])
-    assert installed(second, "application.pth").read_text() == f"{second}/app/src\n"
+    assert installed(second, "application.pth").read_text() == f"{second}/app/src\n{second}/app\n"
     assert installed(first, "application.pth").read_text() == f"{first}/app\n"
     bytecode = [next(installed(release, "__pycache__").glob("tool_cli.*.pyc")) for release in (first, second)]
     assert bytecode[0].samefile(bytecode[1])

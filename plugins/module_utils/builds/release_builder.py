@@ -157,8 +157,7 @@ class Release:
         shutil.rmtree(self.vendor, ignore_errors=True)
         (self.path / "netrc").unlink(missing_ok=True)
         self.compare()
-        folders = "".join(f"{self.path / 'app' / folder}\n" for folder in manifest["python_path"])
-        self.run(["venv/bin/python", "-I", "-c", PROBE, "add-paths", folders])
+        self.run(["venv/bin/python", "-I", "-c", PROBE, "add-paths", python_probe.path_file(self.path / "app", manifest["python_path"])])
         shutil.rmtree(self.path / "tmp")
 
     def unpack(self, archive: Path) -> None:
