@@ -623,6 +623,8 @@ def work(module: AnsibleModule, dest: Path) -> None:
             lines = required(requirements, source, extras, groups, module.warn, module.params["member"], environment)
             locked = requirements.name in lock_file.NAMES
             files = chosen_files(source, exclude, include, private) if source.is_dir() else []
+            if warning := exclusions.ignored_settings(source, files, (*ALWAYS_EXCLUDED, *exclude), private):
+                module.warn(warning)
             if exclude and source.is_dir():
                 dropped = set(map(Path, names_of(source))) - {path.relative_to(source) for path in files}
                 unexpected = [name for name in dropped if not exclusions.is_excluded(name, ALWAYS_EXCLUDED)]

@@ -437,6 +437,17 @@ def test_a_folder_that_says_how_it_is_built_is_installed(
     assert manifest == {"python_path": ["src"], "install": installed, "group": ""}
 
 
+def test_ignored_settings_files_are_named_until_they_are_included_or_excluded(source: Path) -> None:
+    ignored = ["instance/config.py", "shop.conf", "shop/local_settings.py"]
+    write(source, dict.fromkeys([*ignored, "build/lib/shop.py", "shop.log"], "") | {".gitignore": "\n".join([*ignored, "build", "*.log"])})
+
+    def warning(exclude=(), include=()):
+        return celery_release.exclusions.ignored_settings(source, celery_release.chosen_files(source, exclude, include), exclude)
+
+    assert f"lack them: {', '.join(ignored)}. " in warning()
+    assert warning(exclude=(ignored[0],), include=(*ignored[1:],)) == ""
+
+
 def test_environment_files_are_named_and_can_be_asked_for(source: Path, runtime: Path) -> None:
     write(source, {".env": "A=1", ".env.example": "", "shop/.env.prod": "", "venv/.env": "", ".gitignore": ".env\n/build/\n"})
     write(source, {"build/page.html": "x", "build/page.map": "x"})
@@ -533,7 +544,7 @@ def run_module(tmp_path: Path, arguments: dict[str, Any], *options: str) -> tupl
 def test_the_module_writes_the_archive_and_says_what_it_is(tmp_path: Path, source: Path, runtime: Path) -> None:
     (source / "requirements.txt").write_text("celery==5.7.0\nredis>=6\n")
     (source / "notes.md").write_text("x")
-    (source / ".env").write_text("PASSWORD=x")
+    write(source, {".env": "PASSWORD=x", ".gitignore": "local.py", "local.py": ""})
     (source / "pyproject.toml").write_text('[project]\nname = "shop"\n')
     arguments = {"source": source, "requirements": source / "requirements.txt", "runtime": runtime, "dest": tmp_path / "cache" / "releases"}
     arguments = {name: str(value) for name, value in arguments.items()} | {"exclude": ["*.md"]}
@@ -547,6 +558,7 @@ def test_the_module_writes_the_archive_and_says_what_it_is(tmp_path: Path, sourc
     assert archive == tmp_path / "cache" / "releases" / f"{checked[1]['id']}.tar.gz"
     assert checked[1]["unpinned"] == ["redis>=6 (requirements.txt:2)"]
     assert checked[1]["left_out"] == [".env"]
+    assert "releases lack them: local.py" in " ".join(checked[1]["told"].split())
     assert "has [project] but no [build-system]" in checked[1]["told"]
     assert checked[1]["changed"] is False
     # Also a check can look at it.

@@ -8,6 +8,7 @@ from fnmatch import fnmatch
 from pathlib import Path, PurePath
 
 from ..host.generated import HEADER
+from ..host.text import escaped_list
 
 #: The names of logs and lab state, vault passwords and temporary copies of a vault.
 PRIVATE_NAMES = (".lab", ".ansible", ".vault[-_]pass*", "vault[-_]pass", "vault[-_]password", "vault[-_]pass*.txt", ".vault.yml.*")
@@ -27,6 +28,7 @@ INVENTORY_PARTS = (
 OWN_VARIABLE = re.compile(rb"\b(vault_)?(celery_app|celery_platform|redis_requirepass)\w*['\"]?\s*:")
 WORKER_GROUP = re.compile(rb"(?m)^\[celery_worker[\]:]|\bcelery_worker:[\s{]*(hosts|children):")
 PASSWORD_FILE = re.compile(r"(?m)^vault_(?:password_file|identity_list)\s*[=:]([^;\n]*)")
+SETTINGS_SUFFIXES = (".py", ".cfg", ".conf", ".ini", ".toml", ".yaml", ".yml")
 #: Bytes of a file that are searched.
 HEAD = 65536
 
@@ -54,6 +56,23 @@ def nested_python_warnings(names: Collection[PurePath], patterns: Collection[str
                 f"{pattern} in celery_app_exclude also excludes {listed}. Write /{pattern} to exclude only the top level, or add "
                 f'"*/{pattern}" to confirm.'
             )
+
+
+def ignored_settings(source: Path, packed: Collection[Path], exclude: Collection[str], private: Iterable[str] = ()) -> str:
+    """Return a warning if Git ignores modules or configuration files beside the packed files, or else ''. Raises OSError."""
+    directories = {parent for file in packed for parent in file.parents if parent.is_relative_to(source)}
+    # Flask's instance directory is usually ignored as a whole.
+    files = {
+        file for one in directories for pattern in ("*", "instance/*") for file in one.glob(pattern) if file.suffix in SETTINGS_SUFFIXES
+    }
+    found = {file for file in files.difference(packed) if file.is_file() and not is_excluded(file.relative_to(source), exclude)}
+    names = sorted(str(file.relative_to(source)) for file in found and found - deployment_files(source, {*packed, *found}, private))
+    if not names:
+        return ""
+    return (
+        f"Git ignores these files, so releases lack them: {escaped_list(names, 20)}. If the application needs one, list it in "
+        "celery_app_include. Otherwise list it in celery_app_exclude."
+    )
 
 
 def deployment_files(source: Path, files: Collection[Path], private: Iterable[str] = ()) -> set[Path]:
