@@ -124,7 +124,7 @@ def test_printed_commands_remove_the_obstacles_and_keep_edits(tmp_path):
         f"import os\n{APPLICATION}app.conf.update(task_default_queue={{'eu': 'billing'}}[os.environ['REGION']], task_serializer='pickle')\n"
     )
     shop = write(tmp_path / "shop", {"requirements.txt": "celery==5.7.0\n", "shop.py": source, ".env": "REGION=eu\nDB_HOST=db.invalid"})
-    assert "placeholders: REGION" in init(shop, *LAB)[1]
+    assert "KeyError: 'REGION'" in init(shop, *LAB)[1]
     main = shop / "celery-stack/inventory/group_vars/all/main.yml"
     main.write_text(main.read_text().replace("celery_app_name: shop", "celery_app_name: store  # renamed"))
 

@@ -1,4 +1,4 @@
-"""Inspections of small applications, which really load. They borrow the tests' virtual environment instead of installing their own."""
+"""Inspections of small applications, which really load. They borrow the tests' packages instead of installing their own."""
 
 from __future__ import annotations
 
@@ -7,6 +7,8 @@ import re
 import shutil
 import subprocess
 import sys
+import sysconfig
+import venv
 from pathlib import Path
 
 import pytest
@@ -14,6 +16,7 @@ import yaml
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import (
     commands,
     evidence,
+    importing,
     installation,
     inventory,
     native,
@@ -77,8 +80,8 @@ def inspect(work, files, packages=(), workers=(), **answers):
     write(found.directory, files)
     found.files = list(found.directory.rglob("*.py"))
     found.answers, found.evidence = Answers(**answers), evidence.read(found.directory.rglob("*"), found.directory, given)
-    found.venv.parent.mkdir()
-    found.venv.symlink_to(sys.prefix)
+    venv.create(found.venv, symlinks=True)
+    (next(found.venv.glob("lib/*/site-packages")) / "tests.pth").write_text(sysconfig.get_path("purelib"))
     (found.directory / "celery_platform").symlink_to(REPOSITORY / "runtime/src/celery_platform")
     found.packages = set(packages)
     return proposal.propose(found)[0]
@@ -375,13 +378,63 @@ def test_operators_shell_does_not_supply_variables(tmp_path, monkeypatch):
     assert "does not start without SHOP_REGION" in str(inspect(tmp_path, application("os.environ['SHOP_REGION']")).obstacles)
 
 
-def test_failure_shows_evidence_and_no_advice(tmp_path):
+def test_failure_is_reported_without_placeholders(tmp_path):
     lines = "os.getenv('SERVER_EMAIL')", "if os.environ['EMAIL_URL'] != 'smtp:': raise RuntimeError('Invalid email schema')"
     (obstacle,) = inspect(tmp_path, application(*lines), is_lab=True).obstacles
 
-    assert obstacle.text.splitlines()[1:3] == ["RuntimeError: Invalid email schema", f"shop.py:6: {lines[1]}"]
-    assert re.search("the last one first: .*SERVER_EMAIL.*\n.*placeholders: EMAIL_URL$", obstacle.text)
+    assert obstacle.text.splitlines()[1:3] == ["KeyError: 'EMAIL_URL'", f"shop.py:6: {lines[1]}"]
+    assert re.search("the last one first: EMAIL_URL, SERVER_EMAIL\n.*placeholders for these either: EMAIL_URL", obstacle.text)
     assert obstacle.command == ""
+
+
+@pytest.mark.parametrize(
+    ("name", "failure"),
+    [("FILTER", "raise OSError('libtiles')"), ("USAGE_CACHE", "raise OSError('libtiles')"), ("LOG_DIR", "open('/opt/libtiles', 'a')")],
+)
+def test_error_that_a_guess_provokes_does_not_replace_the_real_one(tmp_path, failure, name):
+    lines = "os.environ['SECRET_KEY']", f"assert os.getenv('{name}', 'on') == 'on'", failure
+    found = inspect(tmp_path, application(*lines), is_lab=True)
+
+    assert ["libtiles" in text for text, _ in found.obstacles] == [True]
+    assert "celery_app_environment" not in found.settings
+
+
+def test_failure_has_its_root_cause_but_no_options_of_libraries(tmp_path):
+    library = "import os\ndef configure(name):\n    os.getenv('LIBRARY_COLOUR'), os.getenv(name)\n    try: 1 / 0\n"
+    library += "    except Exception: raise RuntimeError('invalid')\n"
+    write(tmp_path, {"packages/library.py": library})
+    files = application("import library", "os.getenv('SHOP_' + 'ZONE'.lower().upper())", "library.configure('REGION')")
+
+    (obstacle,) = inspect(tmp_path, files, variables={"PYTHONPATH": str(tmp_path / "packages")}).obstacles
+
+    assert obstacle.text.splitlines()[1:3] == ["RuntimeError: invalid", "Root cause: ZeroDivisionError: division by zero"]
+    assert obstacle.text.endswith("the last one first: REGION, SHOP_ZONE")
+
+
+def test_trial_has_the_import_path_of_a_release(tmp_path):
+    files = application("import subprocess, sys", "subprocess.run([sys.executable, '-I', '-c', 'import models, helpers'], check=True)")
+    files |= {"models.py": "", "lib/helpers.py": "import os\nassert 'PYTHONPATH' not in os.environ"}
+
+    assert inspect(tmp_path, files, inventory={"celery_app_python_path": ["lib"]}).obstacles == []
+
+
+def test_lab_keeps_the_form_of_the_addresses_that_it_replaces(tmp_path):
+    given = {"DATABASE_URL": "postgis://shop:hunter2@db/shop", "DB_SERVER": "postgresql://db", "MONGO_URL": "mongodb://db:27018/shop?key=x"}
+    stand_ins = {name: importing.stand_in(value) for name, value in given.items()}
+    files = application(*(f"os.environ['{name}']" for name in given))
+
+    found = inspect(tmp_path, files, ["psycopg2"], is_lab=True, stand_ins=stand_ins).settings
+
+    schemes = {name: url.partition(":")[0] for name, url in found["celery_app_secret_environment"].items()}
+    assert schemes == {"DATABASE_URL": "postgis", "DB_SERVER": "postgresql"}
+    assert found["celery_app_environment"] == {"MONGO_URL": "mongodb://placeholder.invalid:27018/shop"}
+    assert "hunter2" not in str(stand_ins)
+
+
+def test_given_settings_module_is_not_proposed_as_a_guess(tmp_path):
+    found = inspect(tmp_path, DEVELOPMENT | {"shop/eu.py": "1 / 0"}, variables={"DJANGO_SETTINGS_MODULE": "shop.eu"})
+
+    assert ("celery_app_environment" in found.settings, "a guess" in found.obstacles[0].text) == (False, False)
 
 
 def test_application_that_rejects_the_instrumentation_is_inspected_without_it(tmp_path):

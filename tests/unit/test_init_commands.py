@@ -66,6 +66,29 @@ def test_variables_go_to_all_services_or_to_their_worker():
     assert [one.get("environment") for one in proposed(*texts, queues=["celery", "pdf"])[0]["celery_worker_list"]] == [{"ROLE": "a"}, None]
 
 
+@pytest.mark.parametrize(
+    ("text", "variables", "withheld"),
+    [
+        ("export REGION='eu west' && celery worker", {"REGION": "eu west"}, []),
+        ("export A=1 B=2; cd app; B=3 celery worker", {"A": "1", "B": "3"}, []),
+        ("""A=1 bash -lc 'export B="x y" && ./wait && celery worker'""", {"A": "1", "B": "x y"}, []),
+        ('Environment="A=1" B=2\nExecStart=/usr/bin/env no_proxy=shop celery worker', {"A": "1", "B": "2", "no_proxy": "shop"}, []),
+        ("A=1 sh -c ./migrate && B=2; celery worker", {}, ["A", "B"]),
+        (". .env && . venv/bin/activate && echo celery beat; celery worker", {}, [commands.SOURCED]),
+    ],
+)
+def test_earlier_variables_are_carried_over_or_named(text, variables, withheld):
+    command = commands.given(text, "worker")
+
+    assert (command.variables, command.withheld) == (variables, withheld)
+    assert commands.given(str(command), "worker").withheld == withheld
+
+
+def test_nodes_are_not_merged_silently():
+    assert "all nodes of `celery multi start 4 -c 8` became one worker" in proposed("celery multi start 4 -c 8")[1][0]
+    assert [one["name"] for one in proposed("celery worker -n a", "celery worker -n b")[0]["celery_worker_list"]] == ["default", "default2"]
+
+
 def test_beat_command_selects_the_scheduler():
     settings, remarks = proposed("celery -A shop beat -S django --max-interval 5", "celery -A shop worker -S state")
 

@@ -44,6 +44,15 @@ def test_nearest_manifest_governs(tmp_path):
     assert (found.directory, found.file) == (tmp_path / "jobs", "requirements/base.txt")
 
 
+def test_only_requirements_files_with_celery_are_chosen_or_offered(tmp_path):
+    files = {"requirements/a.txt": "isort==6", "requirements/common.txt": "celery==5.6", "requirements/tests.txt": "celery==5.6"}
+    assert manifest(tmp_path, files).file == "requirements/common.txt"
+
+    with pytest.raises(InspectionError, match=r"Candidates: requirements/common\.txt, requirements/web\.txt\.$"):
+        manifest(tmp_path, {"requirements/web.txt": "-r common.txt"})
+    assert manifest(tmp_path, {"Dockerfile": "RUN pip install -r requirements/web.txt"}).file == "requirements/web.txt"
+
+
 def test_workspace_member_uses_the_lock_file_above_the_source(tmp_path):
     found = manifest(tmp_path, WORKSPACE | {"uv.lock": ""}, "jobs")
 

@@ -7,7 +7,7 @@ import shlex
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
-from itertools import groupby
+from itertools import groupby, pairwise
 from pathlib import Path
 
 from . import env_file, importing
@@ -27,10 +27,13 @@ SHOWN = re.compile(
     r"|optimization|pool|prefetch-multiplier|scheduler|(soft-)?time-limit|workdir)"
 )
 PROGRAM = re.compile(r"(.*[=/])?(celery|\$\{?CELERY_BIN\}?)")
-ASSIGNMENT = re.compile(r"([A-Z][A-Z0-9_]*)=(.*)", re.DOTALL)
+#: A variable, also after a key of systemd or supervisord.
+ASSIGNMENT = re.compile(r"(?:(?:[Ee]nvironment|command|Exec\w+)=)?+([A-Za-z_]\w*)=(.*)", re.DOTALL)
 MODULE = re.compile(r"[\w-]+(\.[\w-]+)*(:\w+)?")
 SETTINGS = "DJANGO_SETTINGS_MODULE"
 WITHHELD = "..."
+#: Stands for the variables of a file that the shell reads first.
+SOURCED = "VARIABLES_OF_THE_SOURCED_FILE"
 
 
 @dataclass
@@ -82,20 +85,48 @@ def given(text: str, kind: str) -> Command:
 def read(line: str, origin: str, near: Path) -> Iterator[Command]:
     """Yield the commands in a line of a shell script or a configuration file."""
     near /= "".join(re.findall(r"\bcd +([\w./-]+)", line)[:1]).strip("/")
-    # Without quotes and brackets, JSON arrays and `sh -c` look like plain commands.
+    # Without quotes and brackets, a JSON array looks like a plain command.
     for text in (line, re.sub(r"""["'\[\]]""", "", re.sub(r"""["'],\s*|,\s+""", " ", line))) if "celery" in line.lower() else ():
-        lexer = shlex.shlex(re.sub(r"\s\d(?=>)", " ", text.replace("\\\n", " ")), posix=True, punctuation_chars=";|&<>")
-        lexer.whitespace_split = True
         with suppress(ValueError):
-            parts = [list(words) for _, words in groupby(lexer, lambda word: bool(re.fullmatch("[;|&<>]+", word)))]
-            starts = [(words, index) for words in parts for index, word in enumerate(words) if PROGRAM.fullmatch(word)]
-            if found := [one for words, index in starts if (one := _parse(words[:index], words[index + 1 :], Command(origin, near)))]:
-                yield from found
+            parts = [list(words) for _, words in groupby(_words(text), lambda word: bool(re.fullmatch("[;|&<>]+", word)))]
+            found = [
+                _parse([*_inherited(parts[:number]), *words[:index]], words[index + 1 :], Command(origin, near))
+                for number, words in enumerate(parts)
+                for index, word in enumerate(words)
+                if PROGRAM.fullmatch(word) and words[0] != "echo"
+            ]
+            if any(found):
+                yield from filter(None, found)
                 return
 
 
+def _words(text: str) -> Iterator[str]:
+    """Yield the words of a line. `A=1 sh -c 'celery ...'` reads as `A=1 sh -c export; celery ...`. Raises ValueError."""
+    lexer = shlex.shlex(re.sub(r"\s\d(?=>)", " ", text.replace("\\\n", " ")), posix=True, punctuation_chars=";|&<>")
+    lexer.whitespace_split = True
+    for before, word in pairwise(("", *lexer)):
+        yield from ("export", ";", *_words(word)) if re.fullmatch(r"-\w*c", before) and re.search("(?is)celery.* ", word) else [word]
+
+
+def _assignments(words: list[str]) -> dict[str, str]:
+    # A name in mixed case is a directive of a unit, such as EnvironmentFile.
+    pairs = (match.groups() for match in map(ASSIGNMENT.fullmatch, words) if match)
+    return {name: value if name.isupper() or name.islower() else WITHHELD for name, value in pairs}
+
+
+def _inherited(earlier: list[list[str]]) -> Iterator[str]:
+    """Yield the assignments in the earlier commands of a line. Those that may not reach a later command are withheld."""
+    exported: dict[str, str] = {}
+    for words in earlier:
+        for name, value in _assignments(words).items():
+            exported[name] = value if "export" in words else exported.get(name, WITHHELD)
+        if words[0] in (".", "source") and not words[-1].endswith("activate"):
+            exported[SOURCED] = WITHHELD
+    yield from (f"{name}={value}" for name, value in exported.items())
+
+
 def _parse(before: list[str], rest: list[str], found: Command) -> Command | None:
-    for name, value in (match.groups() for match in map(ASSIGNMENT.fullmatch, before) if match):
+    for name, value in _assignments(before).items():
         is_private = name != SETTINGS and (env_file.is_secret(name, value) or importing.names_server(name, value))
         # REMAP_SIGTERM would make each deploy interrupt the running tasks.
         if is_private or value == WITHHELD or "$" in value or name == "REMAP_SIGTERM" or env_file.RESERVED.fullmatch(name):
@@ -115,7 +146,10 @@ def _parse(before: list[str], rest: list[str], found: Command) -> Command | None
             found.words.append(word)
         elif match := re.fullmatch(r"(--\w[\w-]*|-\w)(:[^=]+)?=?(.*)", word, re.DOTALL):
             _option(found, match[1], match[2] or "", match[3], rest)
-        elif found.kind != "multi" and word != "--":
+        elif found.kind == "multi" and re.fullmatch(r"[\w${}@.%-]+", word):
+            # The action, and the names or the number of the nodes.
+            found.words.append(word)
+        elif word != "--":
             # Celery takes further arguments as settings.
             found.options[name := word.partition("=")[0] if re.match(r"[\w.]+=|\$", word) else WITHHELD] = ""
             found.words.append(f"{name}={WITHHELD}" if "=" in word and name != WITHHELD else name)

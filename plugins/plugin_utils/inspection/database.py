@@ -64,6 +64,9 @@ class Database:
             return f"sqlite{'+aiosqlite' * self._is_async(name, 'aiosqlite')}:///{state}/db.sqlite3" if role(name) == "url" else ""
         values = {"url": f"{self._scheme(name)}://lab:{password}@127.0.0.1:5432/lab", "host": "127.0.0.1", "port": "5432"}
         values |= {"user": "lab", "password": password, "name": "lab", "engine": self._engine(name)}
+        # The team's own value shows whether a variable such as DB_SERVER takes a URL, or a port too.
+        example = self.examples.get(name, "")
+        values["host"] = values["url"] if "://" in example else values["host"] + ":5432" * bool(re.search(r":\d+$", example))
         return values.get(role(name), "") if self.kind == "postgresql" else ""
 
     def _is_async(self, name: str, driver: str) -> bool:

@@ -34,7 +34,7 @@ OWN = re.compile(
 )
 #: The inspection uses the operator's values of these settings, as the deploy will.
 HONOURED = (
-    *(f"celery_app_{name}" for name in ("requirements", "lock_extras", "lock_groups", "install", "exclude", "include")),
+    *(f"celery_app_{name}" for name in ("requirements", "lock_extras", "lock_groups", "install", "exclude", "include", "python_path")),
     *(f"celery_app_{name}" for name in ("build_environment", "build_packages", "packages", "writable_paths", "broker_url")),
     *("celery_app_sandbox_allow", "celery_app_runtime", "celery_broker", "lab_release", "lab_postgresql_extensions"),
 )
@@ -50,6 +50,8 @@ class Record:
     settings: dict[str, Any] = field(default_factory=dict)
     #: Each with whether it is a secret.
     awaited: dict[str, bool] = field(default_factory=dict)
+    #: As in `Answers`.
+    stand_ins: dict[str, str] = field(default_factory=dict)
 
 
 def _record(folder: Path) -> Record:

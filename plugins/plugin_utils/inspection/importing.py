@@ -14,6 +14,8 @@ SERVER_URL = re.compile(
 SERVER_HOST = re.compile(r"(\w+_)?(DB|DATABASE|POSTGRES|MYSQL|MONGO(DB)?|REDIS|RABBITMQ)_(\w+_)?(HOST|HOSTNAME|SERVER)(_\w+)?")
 #: A lab uses this name in place of a real server's. It never resolves (RFC 6761).
 PLACEHOLDER = "placeholder.invalid"
+#: The scheme, the login, the port and the path of a URL or a host. The host may be an IPv6 address, or a list.
+ADDRESS = re.compile(r"(?s)^([\w+]+://)?(.*@)?(?:\[.*?]|[^:/?]*)(:\d+(?![\w:]))?[^/?]*(/[\w/.~%-]*)?")
 #: A Redis on the developer's machine or in a Compose project, which the hosts do not have.
 LOCAL_REDIS = re.compile(r"redis://([^/]*@)?(localhost|127\.0\.0\.1|redis)(:6379)?(/|$)")
 
@@ -21,6 +23,18 @@ LOCAL_REDIS = re.compile(r"redis://([^/]*@)?(localhost|127\.0\.0\.1|redis)(:6379
 def names_server(name: str, value: str) -> bool:
     """Return whether a variable is part of the address or the login of a database, a cache or a broker."""
     return bool(database.role(name) or SERVER_HOST.fullmatch(name) or SERVER_URL.match(value))
+
+
+def stand_in(address: str) -> str:
+    """Return a URL or a host with PLACEHOLDER as its server. The scheme, the port and the path stay, but no login or query."""
+    scheme, login, port, path = ADDRESS.findall(address)[0]
+    # Clients such as Sentry's reject a URL without a login.
+    return f"{scheme}{login and 'lab@'}{PLACEHOLDER}{port}{path}"
+
+
+def is_address(name: str, value: str) -> bool:
+    """Return whether a variable has the host or the URL of a database, a cache or a broker."""
+    return bool(SERVER_URL.match(value) and "://" in value) or bool(SERVER_HOST.fullmatch(name) or database.role(name) == "host")
 
 
 def read(path: Path, *, with_servers: bool) -> tuple[dict[str, str], list[str]]:

@@ -15,27 +15,17 @@ from typing import Any
 
 from ...module_utils.builds.requirements_file import without_logins
 from .. import paths
-from ..inventories.application_environment import PLAIN, SECRET
 from ..inventories.variable_files import VariableFile
-from . import broker, commands, env_file, environment, hosts_file, importing, inventory
+from . import broker, commands, environment, hosts_file, inventory
 from .installation import Installation, install
 from .loading import Loaded
 from .proposal import propose
 from .questions import INIT, Answers, InspectionError, Obstacle, Question, listed, printable
 from .rehearsal import deployed_variables, rehearse
+from .request import ANSWERS, COMMANDS, Request
 from .result import Proposal
 from .variables import set_command
-from .workers import shared_variables
 
-#: The options that replace a guess, with the settings and variables that each decides.
-ANSWERS = {
-    "application": ("celery_app_application", "celery_app_python_path"),
-    "settings": (commands.SETTINGS,),
-    "requirements": ("celery_app_requirements",),
-    "python": ("celery_app_python", "lab_release"),
-}
-#: The options that give commands, with the settings that each decides.
-COMMANDS = {"worker": (*ANSWERS["application"], "celery_worker_list"), "beat": ("celery_beat_scheduler", "celery_beat_max_interval")}
 NEVER_CHECKED = (
     "No host or server was contacted, and no task or deploy command was run. The hosts may lack a library that this machine has. "
     "Releases are read-only, so list the source directories that tasks write to in celery_app_state_folders."
@@ -77,12 +67,6 @@ def inspect(
             older[0].undecided.append(f"Python: the application does not install or load on {installation.python}.")
             return older
     return found, installation, loaded
-
-
-def _decisions(settings: dict[str, Any]) -> dict[str, Any]:
-    """Return the answers that an inventory's settings imply."""
-    variables = found if isinstance(found := settings.get(PLAIN), dict) else {}
-    return {name: settings.get(f"celery_app_{name}") for name in ANSWERS} | {"settings": variables.get(commands.SETTINGS)}
 
 
 def source_setting(source: str, project: Path, folder: Path | None) -> str:
@@ -199,44 +183,13 @@ class Initialization:
 
     def _describe(self, folder: Path, work: Path, *, is_lab: bool) -> tuple[Proposal, Installation, Loaded]:
         """Inspect the application, and put the result into the inventory."""
-        target, options = environment.Environment(folder, self.secrets), self.options
-        is_example = broker.OWN_LINES.sub("", target.main.text) == (paths.PLAYBOOKS / "files/project/main.yml").read_text()
-        current = {} if is_example else target.main.values
-        imported, remarks = importing.read(Path(options["env_file"]), with_servers=not is_lab) if options["env_file"] else ({}, [])
-        self._remarks += [f"Environment: {remark}" for remark in remarks]
-        chosen = {name: str(options[name]) for name in ANSWERS if options[name]}
-        edited = {name: value for name, value in _decisions(current).items() if value != _decisions(target.record.settings)[name]}
-        kept = {
-            name: str(edited[name])
-            for name in ("application", "python")
-            if re.fullmatch(r"(?!python3)[\w.:-]+", str(edited.get(name) or ""))
-        }
-        typed = {kind: [commands.given(text, kind) for text in options[kind]] for kind in COMMANDS if options[kind]}
-        forced = [
-            *shared_variables(typed.get("worker", ())),
-            *(name for option in (*chosen, *typed) for name in (ANSWERS | COMMANDS)[option]),
-        ]
-        # A new command replaces the earlier answers that it contradicts.
-        replaced = {"application": any(one.application for one in typed.get("worker", ())), "settings": commands.SETTINGS in forced}
-        target.record.answers = {name: value for name, value in target.record.answers.items() if not replaced.get(name)}
-        kept = {name: value for name, value in kept.items() if not replaced.get(name)}
-        target.record.commands |= {kind: [*map(str, found)] for kind, found in typed.items()}
-        launched = tuple(commands.given(text, kind) for kind in COMMANDS for text in target.record.commands.get(kind, ()))
-        deployed = deployed_variables(folder, self.project, work, self.secrets) if current and folder == self.folder else {}
-        # The hosts' paths must not be created on this machine.
-        known = {name: re.sub(r"/var/lib/celery/[\w-]+", str(work), value) for name, value in target.given(deployed).items()}
-        known = {name: value for name, value in (known | imported).items() if name not in forced}
-        name = str(current.get("celery_app_name", ""))
-        pins = folder / f"{name}-pins.txt"
-        given: dict[str, Any] = target.record.answers | kept | chosen | {"commands": launched, "variables": known}
-        answers = Answers(**given, is_lab=is_lab, name=name, secrets=(*target.variables.entries(SECRET),))
-        settings = {
-            name: value for name, value in target.edited().items() if name != "celery_app_requirements" or not options["requirements"]
-        }
-        answers = replace(answers, broker=options["broker"] or "", inventory=settings, pins=pins.read_text() if pins.exists() else "")
-        answers = replace(answers, env_file=env_file.read(Path(options["env_file"])) if options["env_file"] else {})
+        target = environment.Environment(folder, self.secrets)
+        request = Request(self.options, target, is_lab=is_lab)
+        is_deployable = request.current and folder == self.folder
+        answers = request.answers(deployed_variables(folder, self.project, work, self.secrets) if is_deployable else {}, work)
+        self._remarks += [f"Environment: {remark}" for remark in request.remarks]
         try:
-            found, installation, loaded = inspect(self.source, work, answers, edited, announce=self.announce)
+            found, installation, loaded = inspect(self.source, work, answers, request.edited, announce=self.announce)
         except Question as question:
             raise UnansweredError(Proposal(questions=[question])) from None
         if found.questions and self.asks:
@@ -244,18 +197,23 @@ class Initialization:
         top = Path(found.settings["celery_app_source"]).expanduser().resolve()
         found.settings["celery_app_source"] = source_setting(found.settings["celery_app_source"], self.project, self.folder)
         if self.is_check:
-            self._remarks += [f"Difference: {line}" for line in inventory.differences(found, current) if current]
-            return found, installation, loaded
-        if is_example:
-            inventory.write(found, folder)
-            target, record = environment.Environment(folder, self.secrets), target.record
+            self._remarks += [f"Difference: {line}" for line in inventory.differences(found, request.current) if request.current]
+        else:
+            self._write(target, request, found, loaded, top)
+        return found, installation, loaded
+
+    def _write(self, target: environment.Environment, request: Request, found: Proposal, loaded: Loaded, top: Path) -> None:
+        """Put a proposal and the options into the inventory. `top` is the source's directory."""
+        current, options = request.current, self.options
+        if not current:
+            inventory.write(found, target.folder)
+            target, record = environment.Environment(target.folder, self.secrets), target.record
             target.record = replace(record, settings=deepcopy(found.settings))
-        target.merge(found, forced, is_complete=not loaded.plain.error)
-        target.add({name: value for name, value in imported.items() if name not in loaded.production}, options["accept"] or ())
+        target.merge(found, request.forced, is_complete=not loaded.plain.error)
+        target.add({name: value for name, value in request.imported.items() if name not in loaded.production}, options["accept"] or ())
         # Releases omit only the usual names of such a file, and a deploy would advise importing it again.
         if options["env_file"] and (file := Path(options["env_file"]).resolve()).is_relative_to(top):
             target.main.set("celery_app_exclude", [*dict.fromkeys((*current.get("celery_app_exclude", ()), f"/{file.relative_to(top)}"))])
-        target.record.answers |= chosen
         target.save(found)
         if current and (updated := [name for name in current | target.main.values if current.get(name) != target.main.values.get(name)]):
             self._remarks.append(f"Updated: {listed(updated)}.")
@@ -264,7 +222,6 @@ class Initialization:
         if awaited := target.record.awaited:
             command = set_command(awaited, [name for name, is_secret in awaited.items() if is_secret])
             self._remarks.append(f"Environment: the first environment's secrets and servers were not copied. To set them, run: {command}")
-        return found, installation, loaded
 
     def _localized(self, text: str) -> str:
         """Return a text whose commands apply to this inventory."""

@@ -19,9 +19,10 @@ from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
 from packaging.version import Version
 
-from ...module_utils.builds import host_configuration, lock_file, pins, wheels
+from ...module_utils.builds import exclusions, host_configuration, lock_file, pins, wheels
 from ...module_utils.builds.build_errors import BuildError
 from ...module_utils.builds.build_system import builders, pyproject
+from ...module_utils.builds.python_probe import path_file
 from ...module_utils.builds.required_python import required_python
 from ...module_utils.builds.requirements_file import (
     SOURCE,
@@ -73,6 +74,8 @@ class Installation:
     lock_settings: dict[str, object] = field(default_factory=dict)
     #: PEP 440 specifiers, with `|` between alternatives.
     requires_python: str = ""
+    #: The warning about settings files that Git ignores, if there are any.
+    left_out: str = ""
     #: The application's own Python files, and its console scripts with their modules.
     files: list[Path] = field(default_factory=list)
     scripts: dict[str, str] = field(default_factory=dict)
@@ -115,6 +118,12 @@ class Installation:
         name = candidate.module.partition(".")[0]
         paths = (path for end in ("", ".py") for path in self.venv.glob(f"lib/*/site-packages/{name}{end}"))
         return [] if candidate.root == self.directory or (self.is_installed_as_package and any(paths)) else [candidate.root]
+
+    def set_import_path(self, candidate: Candidate) -> None:
+        """Give the virtual environment the import path of a release, with the copy of the source in place of its own."""
+        folders = self.answers.inventory.get("celery_app_python_path", self.import_path(candidate))
+        for packages in self.venv.glob("lib/*/site-packages"):
+            (packages / "application.pth").write_text(path_file(self.directory, [*map(str, folders or ())]))
 
     @property
     def directory(self) -> Path:
@@ -186,7 +195,7 @@ class Installation:
     @cached_property
     def database(self) -> Database:
         """The application's database. Read it after the installation."""
-        examples = self.findings.variables | self.evidence.examples | self.evidence.samples
+        examples = self.findings.variables | self.evidence.examples | self.evidence.samples | self.answers.stand_ins
         return Database(self.packages, self.findings.imports, examples)
 
     def uv(self, *arguments: str) -> str:
@@ -233,11 +242,8 @@ class Installation:
         self.packages |= native.names_in("\n".join(line.text for line in lines if not line.is_constraint))
         if self.failure:
             return
-        python, variables = self.work / "python/bin/python", self.answers.build_variables
         try:
-            release = trial_build.build(
-                self.venv.parent, python, self.directory, lines, variables, install=self.may_install, locked=locked, announce=self.announce
-            )
+            release = trial_build.build(self, lines, locked=locked)
         except BuildError as error:
             self.failure = Obstacle(f"The dependencies cannot be installed on this machine:\n{error}")
             return
@@ -366,7 +372,9 @@ def _copy(source: Path, name: str, work: Path, answers: Answers) -> tuple[Instal
         return found.directory / path.relative_to(top)
 
     exclude, include = (tuple(answers.inventory.get(f"celery_app_{name}") or ()) for name in ("exclude", "include"))
-    for file in files if top == source and not exclude + include else celery_release.chosen_files(top, exclude, include):
+    packed = files if top == source and not exclude + include else celery_release.chosen_files(top, exclude, include)
+    found.left_out = exclusions.ignored_settings(top, packed, (*celery_release.ALWAYS_EXCLUDED, *exclude))
+    for file in packed:
         copied(file).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(file, copied(file), follow_symlinks=False)
         found.files += [copied(file)] if file.suffix == ".py" and copied(file).is_file() else []

@@ -16,6 +16,7 @@ from functools import cache
 from pathlib import Path
 
 from ...module_utils.builds.requirements_file import without_logins
+from ...module_utils.host.load_errors import MISSING_LIBRARY
 from . import database, env_file
 from .commands import SETTINGS
 from .entry_points import default_settings, has_own_settings, settings_modules
@@ -58,6 +59,10 @@ class Report:
     gaps: list[str] = field(default_factory=list)
     #: The missing variables that the application asked for, the last one first.
     unset: list[str] = field(default_factory=list)
+    #: Those of them that only a library has read or named.
+    library_options: list[str] = field(default_factory=list)
+    #: The variables whose samples or placeholders did not make it load. They have no part in this report.
+    tried: list[str] = field(default_factory=list)
     #: All queues, the default queue first, and those in `task_queues`.
     queues: list[str] = field(default_factory=list)
     declared: list[str] = field(default_factory=list)
@@ -147,7 +152,7 @@ def _value(name: str, installation: Installation) -> str:
         return ""
     if value := installation.database.value(name, PASSWORD, str(work)):
         return value
-    sample = evidence.samples.get(name) or next(iter(evidence.variables.get(name, ())), "")
+    sample = installation.answers.stand_ins.get(name) or evidence.samples.get(name) or next(iter(evidence.variables.get(name, ())), "")
     if sample and not SECRET_VARIABLE.fullmatch(name):
         return sample
     if database.role(name) == "url":
@@ -175,8 +180,8 @@ def execute(installation: Installation, candidate: Candidate, variables: Mapping
     """Run a command of the application without network access, if possible. Return its exit status and its masked output."""
     work = installation.work
     (work / "home").mkdir(exist_ok=True)
-    folders = (installation.directory, *installation.import_path(candidate))
-    environment = {"PYTHONPATH": os.pathsep.join(map(str, folders)), **variables, "PATH": f"{installation.venv}/bin:{os.defpath}"}
+    installation.set_import_path(candidate)
+    environment = {**variables, "PATH": f"{installation.venv}/bin:{os.defpath}"}
     environment |= {"HOME": str(work / "home"), "TMPDIR": str(work / "home"), "LANG": "C.UTF-8"}
     try:
         done = subprocess.run(  # noqa: S603
@@ -248,28 +253,44 @@ def _guesses(installation: Installation, report: Report, values: dict[str, str])
     yield {name: _value(name, installation) for name in unset if name in mentioned}
     for placeholder in PLACEHOLDERS:
         yield {name: placeholder for name in rejected if values[name] not in PLACEHOLDERS[PLACEHOLDERS.index(placeholder) :]}
+    if MISSING_LIBRARY.search(report.error) or re.match(r"ModuleNotFoundError(?!.*None)", report.error):
+        return
+    unset = [name for name in unset if DIRECTORY_VARIABLE.fullmatch(name) or READ_ONLY not in report.error]
     # An error such as None.split() names no variable. It usually concerns the last one that was read, or a server that a deploy supplies.
     sampled = [name for name in unset if name in installation.evidence.samples]
     for names in (unset[:1], filter(database.role, unset), filter(REDIS_VARIABLE.fullmatch, unset), sampled):
         yield {name: _value(name, installation) for name in names}
 
 
+def _is_demanded(name: str, error: str) -> bool:
+    """Return whether an error asks for a server, a directory or a key. The inventory supplies these, so a stand-in is no guess."""
+    is_supplied = database.role(name) or REDIS_VARIABLE.fullmatch(name) or DIRECTORY_VARIABLE.fullmatch(name) or name.endswith("SECRET_KEY")
+    return bool(is_supplied) and (name in error or "None" in error)
+
+
 def _required(
     installation: Installation, probe: Callable[[dict[str, str]], Report], values: dict[str, str]
 ) -> tuple[dict[str, str], Report]:
-    """Add to the variables until the application loads, and keep only the necessary additions. Return them and the last report."""
-    known, report = set(values), probe(values)
+    """Add to the variables until the application loads, and keep only the necessary additions. Return them and their report.
+
+    A placeholder can provoke an error of its own. So if the application never loads, the result is its failure without placeholders.
+    """
+    known, demanded, report = set(values), dict(values), probe(values)
     for _ in range(MAX_ATTEMPTS):
         attempts = ((values | guess, probe(values | guess)) for guess in _guesses(installation, report, values) if guess and report.error)
         if not (progress := next((attempt for attempt in attempts if attempt[1].failure != report.failure), None)):
             break
+        demanded |= {name: value for name, value in progress[0].items() if name not in values and _is_demanded(name, report.error)}
         values, report = progress
+    if tried := [name for name, value in values.items() if report.error and demanded.get(name) != value]:
+        values = {name: value for name, value in values.items() if name not in tried}
+        report = probe(values)
     # A guess can change the error without being needed, and would then replace the application's default.
     for name in [name for name in values if name not in known]:
         without = {other: value for other, value in values.items() if other != name}
         if (attempt := probe(without)).failure == report.failure:
             values, report = without, attempt
-    return values, report
+    return values, replace(report, tried=tried)
 
 
 def _turn_off(
@@ -312,15 +333,14 @@ def _has_tasks(installation: Installation, loaded: Loaded) -> bool:
 
 
 def _load(installation: Installation, candidate: Candidate, modules: dict[str, str]) -> Loaded:
-    evidence, given = installation.evidence, dict(installation.answers.variables)
-    if "PYTHONPATH" in given:
-        given["PYTHONPATH"] = os.pathsep.join(map(str, (installation.directory, *installation.import_path(candidate), given["PYTHONPATH"])))
+    evidence, given = installation.evidence, installation.answers.variables
     selectors = {name: values for name, values in evidence.variables.items() if SELECTOR.fullmatch(name) and not name.startswith("NODE_")}
     production = {name: value for name, values in selectors.items() for value in values if PRODUCTION.search(value) and "/" not in value}
     production |= shared_variables(evidence.commands)
     production = {name: value for name, value in production.items() if name not in (*given, SETTINGS)}
-    if modules and not has_own_settings(candidate, installation.findings, next(iter(modules))):
-        production[SETTINGS] = next(iter(modules))
+    module = next(iter(modules), "")
+    if module and module != given.get(SETTINGS) and not has_own_settings(candidate, installation.findings, module):
+        production[SETTINGS] = module
     if installation.failure:
         return Loaded(candidate, Report(error=installation.failure.text), Report(), settings_modules=modules, production=production)
 

@@ -11,7 +11,8 @@ from pathlib import Path
 from ...module_utils.builds import lock_file
 from ...module_utils.builds.build_system import pyproject
 from ...module_utils.builds.pins import DEFAULT_PYTHON
-from ...module_utils.builds.requirements_file import decoded, project_name
+from ...module_utils.builds.requirements_file import BadRequirements, project_name, read
+from .evidence import IMAGE_FILE
 from .questions import InspectionError, Question
 from .search import DEVELOPMENT, PRODUCTION
 
@@ -21,6 +22,8 @@ SUPPORTED = (
     *(f"requirements{separator}{name}.txt" for name in ("production", "prod") for separator in "/-_."),
     *("requirements.txt", "requirements/base.txt", "Pipfile.lock"),
 )
+#: The requirements.txt that init itself writes.
+CONTROLLER_PACKAGES = re.compile(rb"(?s)ansible-core>=.*podman-compose")
 #: Without these, `uv pip compile` drops a file's private index, and its packages would be sought on the public index.
 KEEP_OPTIONS = ("--emit-index-url", "--emit-find-links", "--emit-build-options")
 #: Other formats, with the command that exports each.
@@ -88,17 +91,24 @@ def governing(
     for directory in (one for one in (module, *module.parents) if one.is_relative_to(source)):
         if found := _in_workspace(directory) or _in_directory(directory, python):
             return found if not answer or found.directory / found.file == path else Manifest(path.parent, path.name, path.parent)
-    others = [file for file in files if re.search(r"requirements.*\.txt$", str(file.relative_to(source))) and _is_applications(file)]
-    beside = [file for file in others if file.parent in launchers and file.name == "requirements.txt"]
-    if len(beside) == 1:
-        return Manifest(source, str(beside[0].relative_to(source)), source)
-    problem = "No lock file, requirements file or pyproject.toml declares the dependencies of the Celery module."
-    raise Question("requirements", problem, [str(file.relative_to(source)) for file in others])
+    others = [name for file in files if _lists_celery(name := str(file.relative_to(source)), source)]
+    images = " ".join(file.read_text(errors="replace") for file in files if IMAGE_FILE.fullmatch(file.name) and file.is_file())
+    beside = [name for name in others if (source / name).parent in launchers and Path(name).name == "requirements.txt"]
+    for names in (others, beside, [name for name in others if name in images]):
+        if len(names) == 1:
+            return Manifest(source, names[0], source)
+    problem = "Several requirements files list Celery." if others else "No lock file, requirements file or pyproject.toml lists Celery."
+    raise Question("requirements", problem, others)
 
 
-def _is_applications(file: Path) -> bool:
-    """Return whether a file exists, and is not the list of the controller's packages that init writes."""
-    return file.is_file() and not (file.suffix == ".txt" and re.match(r"(?s)ansible-core>=.*podman-compose", decoded(file.read_bytes())))
+def _lists_celery(name: str, source: Path) -> bool:
+    """Return whether a file has requirements for production that include Celery or an extension of it."""
+    if not re.search(r"requirements.*\.txt$", name) or DEVELOPMENT.search(name):
+        return False
+    try:
+        return any("celery" in line.name for line in read(source / name, source) if line.requirement and not line.is_constraint)
+    except (BadRequirements, OSError):
+        return False
 
 
 def _refusal(problem: str, directory: Path, command: str) -> InspectionError:
@@ -134,8 +144,9 @@ def _in_workspace(directory: Path) -> Manifest | None:
 
 
 def _in_directory(directory: Path, python: str) -> Manifest | None:
-    if supported := next((name for name in SUPPORTED if _is_applications(directory / name)), None):
-        return Manifest(directory, supported, directory)
+    for name in SUPPORTED:
+        if (directory / name).is_file() and not CONTROLLER_PACKAGES.match((directory / name).read_bytes()):
+            return Manifest(directory, name, directory)
     for name in EXPORTS:
         _refuse_format(directory / name, python)
     tables = pyproject(directory)

@@ -18,15 +18,21 @@ import traceback
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from importlib import import_module
+from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
 #: Variables that are read below these files belong to a library: one that is being imported, or one with many switches of its own.
 LIBRARY = re.compile(r"importlib|/(sentry_sdk|pydantic)/")
+#: The modules between os.getenv() and its caller.
+ACCESSORS = (__name__, "os", "collections.abc")
 
 
-def watch_environment(roots: tuple[str, ...], unset: list[str]) -> None:
-    """Append to `unset` each missing variable that the application's code asks for, directly or through a library."""
+def watch_environment(roots: tuple[str, ...], unset: list[str], is_own: dict[str, bool]) -> None:
+    """Append to `unset` each missing variable that the application's code asks for, directly or through a library.
+
+    `is_own` records whether that code has read or named the variable. Otherwise it is an option of a library.
+    """
     kind: Any = type(os.environ)
     original = kind.__getitem__
 
@@ -34,12 +40,13 @@ def watch_environment(roots: tuple[str, ...], unset: list[str]) -> None:
         try:
             return original(environment, name)
         except KeyError:
-            frame = inspect.currentframe()
-            while frame and not LIBRARY.search(frame.f_code.co_filename) and not frame.f_code.co_filename.startswith(roots):
-                frame = frame.f_back
+            frames = (frame for frame, _ in traceback.walk_stack(inspect.currentframe()))
+            codes = (frame.f_code for frame in frames if frame.f_globals.get("__name__") not in ACCESSORS)
+            callers = list(takewhile(lambda code: not LIBRARY.search(code.co_filename), codes))
             # os.environb has the same class, and `subprocess` looks up b"PATH".
-            if isinstance(name, str) and frame and frame.f_code.co_filename.startswith(roots):
+            if isinstance(name, str) and (own := [code for code in callers if code.co_filename.startswith(roots)]):
                 unset.append(name)
+                is_own[name] = is_own.get(name) or own[0] is callers[0] or any(name in code.co_consts for code in own)
             raise
 
     kind.__getitem__ = get
@@ -159,29 +166,32 @@ def describe_flask() -> dict[str, Any]:
     return {"is_debug": any(one.debug for one in gc.get_objects() if issubclass(type(one), flask.Flask))} if flask else {}
 
 
-def describe_error(error: Any, roots: tuple[str, ...], unset: list[str]) -> dict[str, str]:
-    """Return an error, and its last line in the application. The fields that pydantic-settings misses are added to `unset`."""
+def error_text(error: Any, unset: list[str]) -> str:
+    """Return an exception's type and message. The fields that pydantic-settings misses are added to `unset`."""
+    if not (type(error).__module__.startswith("pydantic") and hasattr(error, "errors")):
+        return f"{type(error).__name__}: {error}"
+    model = type(list(traceback.walk_tb(error.__traceback__))[-1][0].f_locals.get("self"))
+    prefix, fields, problems = getattr(model, "model_config", {}).get("env_prefix", ""), dict(model_fields(model)), []
+    for problem in error.errors():
+        name = "__".join(map(str, problem["loc"]))
+        name = (prefix + name if problem["loc"] and problem["loc"][0] in getattr(model, "model_fields", {}) else name).upper()
+        # A nested model is missing as a whole if none of its variables is set.
+        nested = [one for one, field in fields.items() if one.startswith(f"{name}__") and getattr(field, "is_required", bool)()]
+        unset += (nested or [name]) if problem["type"].endswith("missing") else []
+        # pydantic's own text quotes parts of the values.
+        problems.append(f"{', '.join(nested or [name])}: {problem['msg']}")
+    return f"{type(error).__name__}: {'; '.join(problems)}"
+
+
+def describe_error(error: BaseException, roots: tuple[str, ...], unset: list[str]) -> dict[str, str]:
+    """Return an error with its root cause, and the last line of the application that led to them."""
     # logging.config, for example, hides a missing package behind an error of its own.
-    cause = error
-    for _ in range(5):
-        cause = cause.__cause__ or cause
-    error = cause if isinstance(cause, ModuleNotFoundError) else error
-    own = [frame for frame in traceback.extract_tb(error.__traceback__) if frame.filename.startswith(roots)]
-    text = str(error)
-    if type(error).__module__.startswith("pydantic") and hasattr(error, "errors"):
-        model = type(list(traceback.walk_tb(error.__traceback__))[-1][0].f_locals.get("self"))
-        prefix, fields, problems = getattr(model, "model_config", {}).get("env_prefix", ""), dict(model_fields(model)), []
-        for problem in error.errors():
-            name = "__".join(map(str, problem["loc"]))
-            name = (prefix + name if problem["loc"] and problem["loc"][0] in getattr(model, "model_fields", {}) else name).upper()
-            # A nested model is missing as a whole if none of its variables is set.
-            nested = [one for one, field in fields.items() if one.startswith(f"{name}__") and getattr(field, "is_required", bool)()]
-            unset += (nested or [name]) if problem["type"].endswith("missing") else []
-            # pydantic's own text quotes parts of the values.
-            problems.append(f"{', '.join(nested or [name])}: {problem['msg']}")
-        text = "; ".join(problems)
+    chain = [error]
+    while (cause := chain[-1].__cause__ if chain[-1].__suppress_context__ else chain[-1].__context__) and cause not in chain:
+        chain.append(cause)
+    own = [frame for one in chain for frame in traceback.extract_tb(one.__traceback__) if frame.filename.startswith(roots)]
     place = "".join(f"{os.path.relpath(frame.filename)}:{frame.lineno}: {frame.line}" for frame in own[-1:])
-    return {"error": f"{type(error).__name__}: {text}", "place": place}
+    return {"error": "\nRoot cause: ".join(error_text(one, unset) for one in (error, *chain[1:][-1:])), "place": place}
 
 
 @contextmanager
@@ -202,13 +212,14 @@ def main(
     """
     roots = tuple(own)
     unset: list[str] = []
+    is_own: dict[str, bool] = {}
     written: list[str] = []
     found: dict[str, Any] = {}
     try:
         from celery_platform._bootstrap import discovery
 
         if watch:
-            watch_environment(roots, unset)
+            watch_environment(roots, unset, is_own)
         watch_writes(written, writable)
         if not jit:
             deny_executable_memory()
@@ -242,6 +253,7 @@ def main(
         unset[:0] = [name for name in defaults if name not in os.environ]
         found["defaults"] = {name: value for name, value in defaults.items() if isinstance(value, str)}
     found |= {"unset": list(dict.fromkeys(reversed(unset))), "written": written}
+    found["library_options"] = [name for name in is_own if not is_own[name]]
     Path(report).write_text(json.dumps(found, default=str, skipkeys=True))
 
 

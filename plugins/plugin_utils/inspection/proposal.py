@@ -53,6 +53,7 @@ def propose(installation: Installation, *, has_cache: bool = True) -> tuple[Prop
     else:
         _missing_tasks(proposal, installation, loaded)
         _build_commands(proposal, installation, loaded)
+    proposal.unchecked += [f"Files: {installation.left_out}"] if installation.left_out else []
     if not installation.allows_jit and (compilers := [name for name in ("numba", "torch") if name in loaded.plain.modules]):
         proposal.unchecked.append(
             f"Sandbox: tasks that use {listed(compilers)} may need this line in main.yml: celery_app_sandbox_allow: [jit]"
@@ -66,7 +67,7 @@ def propose(installation: Installation, *, has_cache: bool = True) -> tuple[Prop
 
 def _summary(proposal: Proposal, installation: Installation, loaded: Loaded) -> list[tuple[str, str]]:
     report, unknown = loaded.marked, "unknown, because the application did not load" if loaded.plain.error else ""
-    chosen = "--requirements" if installation.answers.requirements else "nearest to the entry point or its start script"
+    chosen = "--requirements" if installation.answers.requirements else "found in the source"
     scheduler = proposal.settings.get("celery_beat_scheduler") or report.scheduler
     results = {
         "Entry point": f"{loaded.candidate} ({loaded.candidate.origin})",
@@ -120,8 +121,8 @@ def _source(proposal: Proposal, installation: Installation, findings: Findings, 
 
 
 def _load_failure(installation: Installation, loaded: Loaded) -> Obstacle:
-    error, evidence = loaded.plain.error, variables.failure_evidence(loaded)
-    if loaded.settings_module and loaded.variables.get(SETTINGS) != loaded.production.get(SETTINGS):
+    error, evidence = loaded.plain.error, variables.failure_evidence(installation, loaded)
+    if SETTINGS in loaded.variables and SETTINGS not in loaded.production | installation.answers.variables:
         evidence += f"\nIt was loaded with the settings {loaded.settings_module}, a guess that is written only if --settings confirms it."
     if CONNECTION_ERROR.search(error):
         problem = "The application connects to a server while it loads, so only a deploy can check it, and its queues are unknown"
@@ -135,7 +136,7 @@ def _load_failure(installation: Installation, loaded: Loaded) -> Obstacle:
         problem = "The application could not be loaded"
     if installation.build_error:
         evidence += f"\nIt was loaded from its directory, because its own package cannot be built:\n{installation.build_error}"
-    return Obstacle(f"{problem}:\n{evidence}")
+    return Obstacle(f"{problem}:\n{evidence}\n{installation.left_out}".strip())
 
 
 def _system_packages(proposal: Proposal, installation: Installation) -> Iterator[str]:

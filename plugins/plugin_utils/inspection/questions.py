@@ -6,6 +6,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from ...module_utils.host.text import escaped_list
+
 if TYPE_CHECKING:
     from .commands import Command
 
@@ -30,6 +32,8 @@ class Answers:
     secrets: tuple[str, ...] = ()
     #: All variables of --env-file, including those that were not imported.
     env_file: dict[str, str] = field(default_factory=dict)
+    #: The servers' addresses that a lab has not imported, each in its own form but with a placeholder for the server.
+    stand_ins: dict[str, str] = field(default_factory=dict)
     is_lab: bool = False
     #: The application's name in an existing environment, and its pins there, which are kept where possible.
     name: str = ""
@@ -69,8 +73,7 @@ class Question(InspectionError):
 
 def listed(names: Iterable[str], limit: int = LISTED) -> str:
     """Return a sorted list of at most `limit` names, and the number of the others."""
-    found = sorted(names)
-    return ", ".join(found[:limit]) + (f" and {len(found) - limit} more" if len(found) > limit else "")
+    return escaped_list(sorted(names), limit)
 
 
 def printable(text: str) -> str:

@@ -68,8 +68,7 @@ def rehearse(
     # The stand-ins for missing variables let the check reveal further obstacles.
     variables = {name: loaded.variables[name] for name in loaded.required if proposal.obstacles}
     variables |= {name: str(value).replace(proposal.state, str(installation.work / "home")) for name, value in inputs["variables"].items()}
-    folders = (".", *inputs["python_path"], variables.get("PYTHONPATH", "."))
-    variables["PYTHONPATH"] = os.pathsep.join(str(installation.directory / folder) for folder in folders)
+    installation.answers.inventory["celery_app_python_path"] = inputs["python_path"]
     if inputs["install"] and installation.build_error:
         problem = "The application's own package cannot be built. Correct that, or put `celery_app_install: false` into main.yml"
         proposal.obstacles.append(Obstacle(f"{problem}:\n{installation.build_error}"))

@@ -6,10 +6,10 @@ import os
 import re
 import shutil
 import subprocess
-from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from ...module_utils.builds import wheels
 from ...module_utils.builds.build_errors import BuildError, Conflict, HostError
@@ -18,6 +18,9 @@ from ...module_utils.builds.requirements_file import Line, conflicting_extras, p
 from ...modules import celery_release
 from .. import paths
 from . import native
+
+if TYPE_CHECKING:
+    from .installation import Installation
 
 RUNTIME = paths.ROOT / "runtime"
 #: Builds find only the system's programs. The hosts would lack a compiler that is only on the operator's PATH.
@@ -74,56 +77,39 @@ class TrialRelease(Release):
         return completed
 
 
-def build(
-    path: Path,
-    python: Path,
-    source: Path,
-    lines: list[Line],
-    variables: Mapping[str, str],
-    *,
-    install: bool,
-    locked: bool,
-    announce: Callable[[str], None],
-) -> TrialRelease:
-    """Build a release in the directory `path`. As on a host, pip tries again if uv fails.
-
-    Args:
-        path: A directory that does not exist yet.
-        python: The interpreter.
-        source: A directory that holds only the files of the release.
-        lines: The application's requirements.
-        variables: The value of `celery_app_build_environment`.
-        install: The value of `celery_app_install`.
-        locked: Whether the requirements list every dependency.
-        announce: Shows the operator which step begins.
+def build(installation: Installation, lines: list[Line], *, locked: bool) -> TrialRelease:
+    """Build an application's release. `locked` is whether the requirements list every dependency. As on a host, pip follows if uv fails.
 
     Raises:
         BuildError: uv's error, if both fail.
         BadRequirements: if uv is missing, or pip would use another index.
     """
+    path, source, variables = installation.venv.parent, installation.directory, installation.answers.build_variables
     indexes = "\n".join(line.text for line in lines if line.options)
     uv, environment = wheels.uv_like_pip({**os.environ, **variables}, indexes, "cannot install the application")
     environment["PATH"] = variables.get("PATH", SYSTEM_PATH)
     replaced = [_with_binary_driver(line, source) for line in lines]
     files = sorted(file for file in source.rglob("*") if file.is_symlink() or file.is_file())
     extras = conflicting_extras(lines, RUNTIME)
-    entries = celery_release.contents(source, replaced, RUNTIME, files, install=install, locked=locked, without_extras=extras)
+    entries = celery_release.contents(
+        source, replaced, RUNTIME, files, install=installation.may_install, locked=locked, without_extras=extras
+    )
     archive = path.with_suffix(".tar")
     archive.write_bytes(celery_release.pack(entries))
 
     def attempt(installer: str) -> TrialRelease:
         shutil.rmtree(path, ignore_errors=True)
         path.mkdir()
-        release = TrialRelease(path, str(python), environment, installer)
+        release = TrialRelease(path, str(installation.work / "python/bin/python"), environment, installer)
         release.has_replacements = replaced != lines
         release.build(archive)
         return release
 
     try:
-        announce("Installing the dependencies")
+        installation.announce("Installing the dependencies")
         return attempt(uv)
     except BuildError:
-        announce("Installing them with pip, because uv failed")
+        installation.announce("Installing them with pip, because uv failed")
         with suppress(BuildError):
             return attempt("")
         raise

@@ -6,11 +6,12 @@ import re
 from collections.abc import Iterable
 from pathlib import Path
 
+from ...module_utils.host.text import escaped_list
 from ..inventories.application_environment import PLAIN, SECRET, URL_LISTS, escaped
 from . import database, env_file, importing
 from .commands import SETTINGS
 from .installation import Installation
-from .loading import CONNECTION_ERROR, DIRECTORY_VARIABLE, REDIS_VARIABLE, SECRET_VARIABLE, Loaded
+from .loading import DIRECTORY_VARIABLE, REDIS_VARIABLE, SECRET_VARIABLE, Loaded
 from .questions import Obstacle, listed
 from .result import Proposal
 
@@ -146,26 +147,24 @@ def _lab_extensions(proposal: Proposal, installation: Installation, engine: str)
 
 def _others(proposal: Proposal, installation: Installation, loaded: Loaded, settled: set[str]) -> None:
     missing = [name for name in loaded.required if name not in settled and env_file.NAME.fullmatch(name)]
-    # Placeholders count as accepted if the application loads, or gets as far as connecting to a server.
-    is_accepted = not loaded.plain.error or CONNECTION_ERROR.search(loaded.plain.error)
     for name in filter(DIRECTORY_VARIABLE.fullmatch, missing):
         proposal.put(PLAIN, name, f"{proposal.state}/{name.lower()}")
     missing = [name for name in missing if not DIRECTORY_VARIABLE.fullmatch(name)]
     if missing and installation.answers.is_lab:
-        for name in missing if is_accepted else ():
+        for name in missing:
             value = loaded.variables[name]
             # A sample file may name a real server.
-            if importing.SERVER_URL.match(value):
-                value = re.sub(r"(?<=://)[^/]*", importing.PLACEHOLDER, value, count=1)
-            proposal.put(PLAIN, name, importing.PLACEHOLDER if importing.SERVER_HOST.fullmatch(name) else escaped(value))
-        proposal.unchecked += [f"Environment: the lab uses sample values or placeholders for {listed(missing)}."] if is_accepted else []
+            proposal.put(PLAIN, name, escaped(importing.stand_in(value) if importing.is_address(name, value) else value))
+        proposal.unchecked.append(f"Environment: the lab uses sample values or placeholders for {listed(missing)}.")
     elif missing:
         problem = f"The application does not start without {listed(missing)}. Set them, or repeat init with --env-file."
         proposal.obstacles.append(Obstacle(problem, set_command(missing)))
     # Tasks may read further variables. Those that the team's files set are unlikely to belong to a script.
     documented = installation.findings.variables.keys() & installation.evidence.examples.keys()
     settled = {*settled, *missing, *proposal.variables()}
-    defaulted = {name for name in (*_unset(loaded), *documented) if name not in settled and not env_file.RESERVED.fullmatch(name)}
+    defaulted = {
+        name for name in (*_unset(installation, loaded), *documented) if name not in settled and not env_file.RESERVED.fullmatch(name)
+    }
     if defaulted and not loaded.plain.error:
         proposal.unchecked.append(
             "Environment: these variables are read but not set, so their defaults apply, which may be meant for development: "
@@ -173,13 +172,14 @@ def _others(proposal: Proposal, installation: Installation, loaded: Loaded, sett
         )
 
 
-def failure_evidence(loaded: Loaded) -> str:
+def failure_evidence(installation: Installation, loaded: Loaded) -> str:
     """Return the facts about an application that does not load: its error, the failing line, and its variables."""
-    unset = [name for name in _unset(loaded) if not env_file.RESERVED.fullmatch(name)]
-    more = f" and {len(unset) - LISTED_VARIABLES} more" if len(unset) > LISTED_VARIABLES else ""
+    unset = [name for name in _unset(installation, loaded) if not env_file.RESERVED.fullmatch(name)]
     lines = {
-        "Unset variables that it read, the last one first": ", ".join(unset[:LISTED_VARIABLES]) + more,
-        "Unset variables for which init tried samples or placeholders": listed(loaded.required, LISTED_VARIABLES),
+        "Unset variables that it read, the last one first": escaped_list(unset, LISTED_VARIABLES),
+        "It was loaded with stand-ins for": listed(loaded.required),
+        "It does not load with samples or placeholders for these either": listed(loaded.plain.tried, LISTED_VARIABLES),
+        "Variables of --env-file that were not imported": listed(installation.answers.env_file.keys() - loaded.variables.keys()),
         "Variables from the command and the source": listed(f"{name}={value}" for name, value in loaded.production.items()),
     }
     return "\n".join([loaded.plain.failure, *(f"{label}: {text}" for label, text in lines.items() if text)])
@@ -222,7 +222,8 @@ def _directories(proposal: Proposal, installation: Installation, loaded: Loaded)
             proposal.add("celery_app_state_folders" if is_data else "celery_app_state_files", name)
 
 
-def _unset(loaded: Loaded) -> list[str]:
+def _unset(installation: Installation, loaded: Loaded) -> list[str]:
     # Some libraries also look up NAME_FILE for each variable.
     twins = {f"{name}_FILE" for name in (*loaded.plain.unset, *loaded.variables)}
-    return [name for name in loaded.plain.unset if name not in twins and name != SETTINGS]
+    foreign = set(loaded.plain.library_options) - installation.evidence.examples.keys()
+    return [name for name in loaded.plain.unset if name not in {*twins, *foreign, SETTINGS}]

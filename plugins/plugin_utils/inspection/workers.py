@@ -9,7 +9,7 @@ from typing import Any
 
 from ..inventories.application_environment import escaped
 from ..model.application.runtime import SOFT_TIME_LIMIT, TIME_LIMIT, time_limit
-from .commands import Command
+from .commands import WITHHELD, Command
 from .questions import listed
 
 PASSED_ON = {"--include": r"[\w.,-]+", "--max-tasks-per-child": r"\d+", "--optimization": "default|fair", "--prefetch-multiplier": r"\d+"}
@@ -73,8 +73,12 @@ def propose(commands: Sequence[Command], queues: list[str], declared: Sequence[s
             own = [name for name in command.names("--queues") if name in queues] or rest
             worker = {"queues": [name for name in own if name not in command.names("--exclude-queues")]}
             worker |= _worker(take, "--pool" in left) | ({"environment": variables} if variables else {})
-            workers += [worker] if worker["queues"] and worker not in workers else []
-        if lost := [*left, *command.withheld, *(() if command.is_worker else variables)]:
+            # A script may have the same command in several branches.
+            workers += [worker] if worker["queues"] and (worker not in workers or command.origin == "--worker") else []
+        if command.kind == "multi":
+            remarks.append(f"Workers: all nodes of `{command}` became one worker. To keep them, give each node its own --worker.")
+        options = ["a stray argument" if name == WITHHELD else name for name in left]
+        if lost := [*options, *command.withheld, *(() if command.is_worker else variables)]:
             remarks.append(f"Not carried over from `{command}`: {listed(lost, len(lost))}.")
     workers = workers or [{"queues": list(queues)}]
     if orphans := [name for name in queues if not any(name in worker["queues"] for worker in workers)]:

@@ -1,0 +1,81 @@
+"""Combines the options of one run of `init` with the operator's edits and the options of earlier runs."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from .. import paths
+from ..inventories.application_environment import PLAIN, SECRET
+from . import broker, commands, database, env_file, importing
+from .environment import Environment
+from .questions import Answers
+from .workers import shared_variables
+
+#: The options that replace a guess, with the settings and variables that each decides.
+ANSWERS = {
+    "application": ("celery_app_application", "celery_app_python_path"),
+    "settings": (commands.SETTINGS,),
+    "requirements": ("celery_app_requirements",),
+    "python": ("celery_app_python", "lab_release"),
+}
+#: The options that give commands, with the settings that each decides.
+COMMANDS = {"worker": (*ANSWERS["application"], "celery_worker_list"), "beat": ("celery_beat_scheduler", "celery_beat_max_interval")}
+
+
+def _decisions(settings: dict[str, Any]) -> dict[str, Any]:
+    """Return the answers that an inventory's settings imply."""
+    variables = found if isinstance(found := settings.get(PLAIN), dict) else {}
+    return {name: settings.get(f"celery_app_{name}") for name in ANSWERS} | {"settings": variables.get(commands.SETTINGS)}
+
+
+class Request:
+    """The options for an inventory. They are added to its record, which is not saved here. Raises InspectionError."""
+
+    def __init__(self, options: Mapping[str, Any], target: Environment, *, is_lab: bool) -> None:
+        """Read the commands and the file with variables."""
+        self._options, self._target, self._is_lab, record = options, target, is_lab, target.record
+        is_example = broker.OWN_LINES.sub("", target.main.text) == (paths.PLAYBOOKS / "files/project/main.yml").read_text()
+        #: The inventory's settings, unless they are still the example's, and the answers that the operator has edited there.
+        self.current = {} if is_example else target.main.values
+        self.edited = {name: value for name, value in _decisions(self.current).items() if value != _decisions(record.settings)[name]}
+        self._variables = env_file.read(Path(options["env_file"])) if options["env_file"] else {}
+        self.imported, self.remarks = importing.read(Path(options["env_file"]), with_servers=not is_lab) if self._variables else ({}, [])
+        for name, value in self._variables.items():
+            if name not in self.imported and (importing.is_address(name, value) or database.role(name) == "engine"):
+                record.stand_ins[name] = value if database.role(name) == "engine" else importing.stand_in(value)
+        chosen = {name: str(options[name]) for name in ANSWERS if options[name]}
+        typed = {kind: [commands.given(text, kind) for text in options[kind]] for kind in COMMANDS if options[kind]}
+        workers = typed.get("worker", ())
+        #: The settings and variables in which the options replace the operator's edits.
+        self.forced = [*shared_variables(workers), *(name for option in (*chosen, *typed) for name in (ANSWERS | COMMANDS)[option])]
+        # A new command replaces the earlier answers that it contradicts.
+        replaced = {"application": any(one.application for one in workers), "settings": commands.SETTINGS in self.forced}
+        record.answers = {name: value for name, value in record.answers.items() if not replaced.get(name)} | chosen
+        record.commands |= {kind: [*map(str, found)] for kind, found in typed.items()}
+        kept = {name: str(self.edited.get(name) or "") for name in ("application", "python") if not replaced.get(name)}
+        self._chosen = (
+            record.answers | {name: value for name, value in kept.items() if re.fullmatch(r"(?!python3)[\w.:-]+", value)} | chosen
+        )
+
+    def answers(self, deployed: Mapping[str, str], work: Path) -> Answers:
+        """Return the inputs of the inspection in the directory `work`. `deployed` are the variables that a deploy would set."""
+        target, application = self._target, str(self.current.get("celery_app_name", ""))
+        # The hosts' paths must not be created on this machine.
+        known = {name: re.sub(r"/var/lib/celery/[\w-]+", str(work), value) for name, value in target.given(deployed).items()}
+        pins = target.folder / f"{application}-pins.txt"
+        return Answers(
+            **self._chosen,
+            broker=self._options["broker"] or "",
+            commands=tuple(commands.given(text, kind) for kind in COMMANDS for text in target.record.commands.get(kind, ())),
+            inventory={name: value for name, value in target.edited().items() if name not in self.forced},
+            variables={name: value for name, value in (known | self.imported).items() if name not in self.forced},
+            secrets=(*target.variables.entries(SECRET),),
+            env_file=self._variables,
+            stand_ins=target.record.stand_ins,
+            is_lab=self._is_lab,
+            name=application,
+            pins=pins.read_text() if pins.exists() else "",
+        )
