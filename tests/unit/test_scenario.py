@@ -18,6 +18,7 @@ HOSTS = "celery_worker: {hosts: {app1: }}\nredis: {hosts: {app1: }}\n"
 OVERRIDES = "molecule/default/group_vars/all.yml"
 PLAIN, SECRET = "celery_app_environment", "celery_app_secret_environment"
 ENCRYPTED = "!vault |\n    $ANSIBLE_VAULT;1.1;AES256\n    6162"
+FROM_SHELL = "\"{{ lookup('env', 'NAME') | default(4, true) }}\""
 
 
 def scenario(folder, source="staging"):
@@ -73,7 +74,8 @@ def test_no_setting_passes_on_a_real_address(derive):
         "list": ["real.invalid:514"],
         "dict": {"host": "real.invalid"},
     }
-    given = {name: real[kind] for name, option in all_options().items() if (kind := option.get("type", "str")) in real}
+    options = {name: option for name, option in all_options().items() if "choices" not in option}
+    given = {name: real[kind] for name, option in options.items() if (kind := option.get("type", "str")) in real}
 
     found = derive(yaml.safe_dump(given), **{OVERRIDES: "celery_app_source: shop"})
 
@@ -95,7 +97,9 @@ def test_no_setting_passes_on_a_real_address(derive):
         "celery_app_credentials: {token: real}",
         "celery_app_deploy_commands: ['curl https://real.invalid/deployed']",
         "redis_users: [{name: web, password: real}]",
+        "redis_users: [{name: web, previous_password: real}]",
         "redis_requirepass: real",
+        "celery_app_encryption_keys: [real]",
         "vault_token: real",
         f"token: {ENCRYPTED}",
         "token: \"{{ lookup('community.hashi_vault.hashi_vault', 'real') }}\"",
@@ -133,6 +137,43 @@ def test_harmless_value_is_kept(derive, line):
     ((name, value),) = yaml.safe_load(line).items()
 
     assert variables(derive(line))[name] == value
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ('celery_broker: "{{ broker_kind }}"', "{{ broker_kind }}"),
+        ('rabbitmq_minimum_nodes: "{{ node_count }}"', "{{ node_count }}"),
+        (f"celery_worker_concurrency: {FROM_SHELL}", None),
+        (f"celery_platform_redis_maxmemory: {FROM_SHELL}", None),
+        (f'redis_maxmemory: "{{{{ memory }}}}"\nmemory: "{{{{ size }}}}"\nsize: {FROM_SHELL}', None),
+        ('redis_port: "{{ vault_port }}"', None),
+        (f"celery_worker_list: [{{name: a, concurrency: {FROM_SHELL}}}]", [{"name": "a"}]),
+        (f"celery_app_settings: {{encryption: {FROM_SHELL}}}", {}),
+        ('celery_app_deploy_commands: ["notify {{ vault_token }}"]', ["notify {{ vault_token }}"]),
+    ],
+)
+def test_declared_setting_keeps_its_value_or_gets_its_default(derive, line, expected):
+    found, name = derive(line), line.partition(":")[0]
+
+    assert variables(found).get(name) == expected
+    assert ("get their defaults" in str(list(found.remarks()))) == (yaml.safe_load(line)[name] != expected)
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("smtp_host: mail.real.invalid:587", "placeholder.invalid:587"),
+        ("smtp_host: 'fd00:10::1'", "placeholder.invalid"),
+        ("search_url: 'http://user:secret@real.invalid:9200/shop'", "http://lab@placeholder.invalid:9200/shop"),
+        ("api_endpoint: real.invalid/v1", "placeholder.invalid/v1"),
+        ("vault_search: 'grpc://user:secret@real.invalid'", "grpc://lab@placeholder.invalid/1"),
+        ("vault_ntp_servers: [real.invalid]", ["placeholder.invalid"]),
+        (f"{SECRET}: {{USE_TLS: 'true'}}", {"USE_TLS": "true"}),
+    ],
+)
+def test_replaced_value_keeps_its_form(derive, line, expected):
+    assert variables(derive(line))[line.partition(":")[0]] == expected
 
 
 def test_ip_address_is_replaced_within_a_text(derive):

@@ -13,7 +13,7 @@ from ..inspection import database
 from ..inspection.importing import PLACEHOLDER
 from ..inventories.application_environment import PLAIN, SECRET, URL_LISTS
 from ..inventories.inventory_sources import text_of
-from ..inventories.yaml_values import Encrypted, Verbatim
+from ..inventories.yaml_values import Encrypted
 from ..values.sources import application_source
 from ..variable_names import PREFIX, all_options, has_alias
 from .stand_ins import LOOKUP, StandIns
@@ -46,6 +46,11 @@ REQUIRED = {
     "pki_ca_passphrase": ("pki",),
 }
 ENVIRONMENTS = (PLAIN, SECRET, "celery_producer_secret_environment")
+SECRETS = (*ENVIRONMENTS[1:], "celery_app_credentials")
+#: The settings whose keys are the team's own variables, which have no default.
+TEAM_VARIABLES = {PLAIN, *SECRETS, "environment"}
+#: Marks a value that the lab leaves out.
+DEFAULT = object()
 
 
 def setting_name(name: str) -> str:
@@ -64,6 +69,19 @@ def _entries(variables: Mapping[str, Any]) -> Iterator[tuple[str, str, Any]]:
     for setting in ENVIRONMENTS:
         if isinstance(entries := variables.get(setting), dict):
             yield from ((setting, name, value) for name, value in entries.items())
+
+
+def _is_hidden(value: Any, variables: Mapping[str, Any]) -> bool:
+    """Return whether a value is encrypted, or is a template with a lookup. With `variables`, the references that it makes count too."""
+    if type(value) is not str or not re.search("{[{%]", value):
+        return isinstance(value, Encrypted)
+    names, others = re.findall(r"\w+", value) if variables else (), {name: one for name, one in variables.items() if one is not value}
+    return bool(LOOKUP.search(value)) or any(name.startswith("vault_") or _is_hidden(others.get(name), others) for name in names)
+
+
+def _relocated(value: Any) -> Any:
+    """Return a value in which `inventory_dir` still means the environment's directory."""
+    return re.sub(r"(?<![\w.])inventory_dir\b", "__scenario_inventory_dir", value) if type(value) is str and "{{" in value else value
 
 
 def _packages(variables: Mapping[str, Any], directory: Path) -> set[str]:
@@ -96,7 +114,7 @@ class Conversion:
     def converted(self, variables: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict[str, Any]:
         """Return a lab host's variables. The scenario's `overrides` are kept as they are, and add to the application's environment."""
         kept = {name: value for name, value in variables.items() if not self._is_dropped(name, value)}
-        found = {name: self._value(name, self._relocated(value)) for name, value in kept.items()}
+        found: dict[str, Any] = self._walk((), kept, {"options": all_options()}, variables)
         self._connect(found, kept, _packages({**kept, **overrides}, self.directory))
         # An encrypted file may set them directly.
         present = {setting_name(name) for name, value in found.items() if value}
@@ -131,50 +149,40 @@ class Conversion:
             self.dropped.add(setting)
         return is_dropped
 
-    def _relocated(self, value: Any) -> Any:
-        """Return a value in which `inventory_dir` still means the environment's directory."""
+    def _walk(self, path: tuple[Any, ...], value: Any, option: Mapping[str, Any], variables: Mapping[str, Any]) -> Any:
+        """Return a value for the lab, or DEFAULT. `path` has its variable and its keys, and `option` is its argument spec, if any."""
         if isinstance(value, dict):
-            return {key: self._relocated(item) for key, item in value.items()}
-        if isinstance(value, list):
-            return [*map(self._relocated, value)]
-        if isinstance(value, str) and not isinstance(value, Encrypted | Verbatim) and "{{" in value:
-            return re.sub(r"(?<![\w.])inventory_dir\b", "__scenario_inventory_dir", value)
-        return value
+            specs = {key: option.get("options", {}).get(setting_name(str(key)) or key, {}) for key in value}
+            entries = {key: self._walk((*path, key), item, specs[key], variables) for key, item in value.items()}
+            return {key: item for key, item in entries.items() if item is not DEFAULT}
+        names = [key for key in path if isinstance(key, str)]
+        if isinstance(value, list) and not re.fullmatch(r"(vault|celery)_.*encryption_keys", "_".join(names)):
+            items = (self._walk((*path, index), item, option, variables) for index, item in enumerate(value))
+            return [item for item in items if item is not DEFAULT]
+        if path[0].startswith("vault_") and isinstance(value, str | list):
+            return self.stand_ins.unknown("_".join(names), "_".join(map(str, path)), str(value))
+        if setting_name(path[0]) and PASSWORD.fullmatch(names[-1]):
+            # Settings that share a password still do.
+            return value if not value or re.match(r"\{\{ *vault_", str(value)) else self.stand_ins.unknown(names[-1], str(value))
+        return self._text(names, value, option, variables) if isinstance(value, str) else value
 
-    def _value(self, name: str, value: Any) -> Any:
-        if name.startswith("vault_"):
-            return self._secrets(name, value)
-        if name == SOURCE:
-            return "" if needs_source({SOURCE: value}) else value
-        new = self.stand_ins.replaced(name, value)
-        if isinstance(new, dict) and isinstance(value, dict):
-            self.replaced |= {key if name in ENVIRONMENTS else f"{name}.{key}" for key in new if new[key] != value[key]}
-        elif new != value and not PASSWORD.fullmatch(name):
-            self.replaced.add(name)
+    def _text(self, names: list[str], text: str, option: Mapping[str, Any], variables: Mapping[str, Any]) -> Any:
+        top, name, kind = names[0], names[-1], option.get("type", "str")
+        if top == SOURCE:
+            return "" if needs_source({SOURCE: text}) else _relocated(text)
+        has_default = setting_name(top) and not option.get("required") and not TEAM_VARIABLES.intersection(names[:-1])
+        if has_default and _is_hidden(text, variables if option and kind not in ("list", "dict") else {}):
+            self.dropped.add(".".join(names))
+            return DEFAULT
+        if "choices" in option or kind in ("int", "float", "bool"):
+            return text
+        new = self.stand_ins.unknown(name, f"{name} {text}") if _is_hidden(text, {}) else self.stand_ins.without_addresses(name, text)
+        if new != text:
+            self.replaced.add(name if top in ENVIRONMENTS else ".".join(names[:2]))
+        elif top in SECRETS and not re.fullmatch(r"|\{\{ *(vault_|celery_app_).*|\w+://.*", text, re.DOTALL):
+            return self.stand_ins.unknown(name, text, text)
         # The lab's hosts have this machine's package indexes and proxy.
-        if name == "celery_app_build_environment" and isinstance(new, dict):
-            return {key: item for key, item in new.items() if not re.search(rf"{PLACEHOLDER}|\bvault_", str(item))}
-        if name in (SECRET, "celery_app_credentials", "celery_producer_secret_environment") and isinstance(new, dict):
-            return {key: self._credential(key, item, value[key]) for key, item in new.items()}
-        return self._passwords(setting_name(name), new) if setting_name(name) else new
-
-    def _secrets(self, name: str, value: Any) -> Any:
-        """Return a stand-in with the structure of a secret from a vault that is not encrypted as a whole."""
-        if isinstance(value, dict):
-            return {key: self._secrets(f"{name}_{key}", item) for key, item in value.items()}
-        return self.stand_ins.unknown(name) if isinstance(value, str | list) else value
-
-    def _credential(self, name: str, new: Any, old: Any) -> Any:
-        is_kept = new != old or not isinstance(old, str) or re.fullmatch(r"|\{\{ *(vault_|celery_app_).*|\w+://.*", old, re.DOTALL)
-        return new if is_kept else self.stand_ins.unknown(name, old)
-
-    def _passwords(self, name: str, value: Any) -> Any:
-        """Return a setting in which each password is generated. Settings that share a password still do."""
-        if isinstance(value, dict):
-            return {key: self._passwords(key, item) if key == "password" else item for key, item in value.items()}
-        if PASSWORD.fullmatch(name) and value and not re.match(r"\{\{ *vault_", str(value)):
-            return self.stand_ins.unknown(name, str(value))
-        return [self._passwords(name, item) for item in value] if isinstance(value, list) else value
+        return DEFAULT if top == "celery_app_build_environment" and re.search(rf"{PLACEHOLDER}|\bvault_", new) else _relocated(new)
 
     def _connect(self, found: dict[str, Any], original: Mapping[str, Any], packages: set[str]) -> None:
         """Point the application's variables for its database, cache and broker to the lab's servers."""

@@ -9,8 +9,8 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from ..inspection.importing import PLACEHOLDER, SERVER_HOST
-from ..inventories.yaml_values import Encrypted, Verbatim
+from ..inspection.env_file import ORDINARY_VALUE
+from ..inspection.importing import PLACEHOLDER, SERVER_HOST, stand_in
 
 URL_NAME = re.compile(r"(?i)(.*_)?(url|uri|dsn|webhook|endpoint|proxy)s?")
 HOST_NAME = re.compile(rf"(?i)(.*_|pg)?(host|hostname)s?|{SERVER_HOST.pattern}")
@@ -54,8 +54,12 @@ class StandIns:
         """Return a password of 40 characters, which is the same for the same label."""
         return hmac.new(self.seed, label.encode(), "sha256").hexdigest()[:40]
 
-    def unknown(self, name: str, label: str = "") -> Any:
-        """Return a value for a variable whose own value is secret, in the form that its name suggests."""
+    def unknown(self, name: str, label: str = "", value: str = "") -> Any:
+        """Return a stand-in for a secret, in the form of its `value` if that is readable, or else in the form that its name suggests."""
+        if value and ORDINARY_VALUE.fullmatch(value):
+            return value
+        if url := re.match(r"[\w+]+://", value):
+            return f"{url[0]}lab@{PLACEHOLDER}/1"
         key = base64.urlsafe_b64encode(hmac.digest(self.seed, f"key {label or name}".encode(), "sha256")).decode()
         forms = {
             r"(?i).*_encryption_keys": [key],
@@ -65,25 +69,15 @@ class StandIns:
             URL_NAME.pattern: f"https://{PLACEHOLDER}",
             ADDRESS_NAME.pattern: PLACEHOLDER,
         }
-        return next((value for pattern, value in forms.items() if re.fullmatch(pattern, name)), self.secret(label or name))
-
-    def replaced(self, name: str, value: Any) -> Any:
-        """Return a value without encrypted parts, lookups and addresses outside the lab. `name` is its variable or its key."""
-        if isinstance(value, dict):
-            return {key: self.replaced(str(key), item) for key, item in value.items()}
-        if isinstance(value, list):
-            return [self.replaced(name, item) for item in value]
-        if not isinstance(value, str):
-            return value
-        if isinstance(value, Encrypted) or (not isinstance(value, Verbatim) and re.search("{[{%]", value) and LOOKUP.search(value)):
-            return self.unknown(name, f"{name} {value}")
-        return type(value)(self._text(name, value))
+        return next((form for pattern, form in forms.items() if re.fullmatch(pattern, name)), self.secret(label or name))
 
     def _is_in_lab(self, address: str) -> bool:
         is_host = address.rpartition("@")[2].partition(":")[0] in self.hosts.values()
         return is_host or bool(LOCAL.fullmatch(address) or FROM_INVENTORY.search(address))
 
-    def _text(self, name: str, text: str) -> str:
+    def without_addresses(self, name: str, text: str) -> str:
+        """Return a text of the same type without addresses outside the lab. `name` is its variable or its key."""
+        kind = type(text)
         for old, new in self.hosts.items():
             if old != new and not LOCAL.fullmatch(old):
                 text = re.sub(rf"(?<![\w.-]){re.escape(old)}(?![\w.-])", new, text)
@@ -93,13 +87,10 @@ class StandIns:
         if text and "://" not in text and text[0] != "/" and not self._is_in_lab(text):
             is_address = re.search(r"\{\{|\w\.\w|[0-9a-f]:[0-9a-f:]+:", text) and not re.search(r"\d/\d+$", text)
             if HOST_NAME.fullmatch(name) or (is_address and (ADDRESS_NAME.fullmatch(name) or URL_NAME.fullmatch(name))):
-                return str(self.unknown(name))
+                return str(self.unknown(name)) if "{{" in text else stand_in(text)
         for pattern in ADDRESSES if KEEPS_IPV4.fullmatch(name) else (*ADDRESSES, IPV4):
             text = pattern.sub(self._address, text)
-        return text
+        return kind(text)
 
     def _address(self, found: re.Match[str]) -> str:
-        if self._is_in_lab(found["at"]):
-            return found[0]
-        # Clients such as Sentry's reject a URL without a login.
-        return found[0].replace(found["at"], "lab@" * ("@" in found["at"]) + PLACEHOLDER, 1)
+        return found[0] if self._is_in_lab(found["at"]) else found[0].replace(found["at"], stand_in(found["at"]), 1)
