@@ -420,15 +420,25 @@ def test_trial_has_the_import_path_of_a_release(tmp_path):
 
 def test_lab_keeps_the_form_of_the_addresses_that_it_replaces(tmp_path):
     given = {"DATABASE_URL": "postgis://shop:hunter2@db/shop", "DB_SERVER": "postgresql://db", "MONGO_URL": "mongodb://db:27018/shop?key=x"}
-    stand_ins = {name: importing.stand_in(value) for name, value in given.items()}
+    stand_ins = importing.stand_ins(given | {"DB_PASSWORD": "hunter2"})
     files = application(*(f"os.environ['{name}']" for name in given))
 
     found = inspect(tmp_path, files, ["psycopg2"], is_lab=True, stand_ins=stand_ins).settings
 
-    schemes = {name: url.partition(":")[0] for name, url in found["celery_app_secret_environment"].items()}
+    schemes = {name: url.partition(":")[0] for name, url in found["celery_app_secret_environment"].items() if "://" in url}
     assert schemes == {"DATABASE_URL": "postgis", "DB_SERVER": "postgresql"}
     assert found["celery_app_environment"] == {"MONGO_URL": "mongodb://placeholder.invalid:27018/shop"}
     assert "hunter2" not in str(stand_ins)
+
+
+@pytest.mark.parametrize(("host", "is_fixed"), [("os.environ.copy().get('DB_HOST', 'localhost')", False), ("'db.shop.invalid'", True)])
+def test_lab_replaces_a_skipped_database_variable_if_it_has_an_effect(tmp_path, host, is_fixed):
+    settings = f"import os\nDATABASES = {{'default': {{'ENGINE': 'shop.postgresql', 'HOST': {host}}}}}"
+    files = DEVELOPMENT | {"shop/settings/production.py": settings}
+
+    found = inspect(tmp_path, files, ["psycopg2"], is_lab=True, stand_ins=importing.stand_ins({"DB_HOST": "db"}))
+
+    assert ("fix the database's address" in str(found.obstacles), "DB_HOST" not in found.variables()) == (is_fixed, is_fixed)
 
 
 def test_given_settings_module_is_not_proposed_as_a_guess(tmp_path):

@@ -37,6 +37,15 @@ def is_address(name: str, value: str) -> bool:
     return bool(SERVER_URL.match(value) and "://" in value) or bool(SERVER_HOST.fullmatch(name) or database.role(name) == "host")
 
 
+def stand_ins(variables: dict[str, str]) -> dict[str, str]:
+    """Return the variables for servers without their secrets. An address keeps its form, and a database's engine its value."""
+    return {
+        name: stand_in(value) if is_address(name, value) else value if database.role(name) == "engine" else ""
+        for name, value in variables.items()
+        if not env_file.RESERVED.fullmatch(name)
+    }
+
+
 def read(path: Path, *, with_servers: bool) -> tuple[dict[str, str], list[str]]:
     """Return the variables to import, and remarks that name the others. Raises InspectionError."""
     remarks: list[str] = []

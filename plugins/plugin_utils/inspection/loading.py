@@ -243,7 +243,7 @@ def _mentioned(error: str, names: Collection[str]) -> list[str]:
 
 def _guesses(installation: Installation, report: Report, values: dict[str, str]) -> Iterator[dict[str, str]]:
     """Yield the variables that may cure an error, the most likely first. Each guess is tried, and none is printed as a cause."""
-    unset = [name for name in report.unset if name not in (*values, SETTINGS)]
+    unset = [name for name in (*report.unset, *installation.answers.stand_ins) if name not in (*values, SETTINGS)]
     unset = [name for name in unset if REDIS_VARIABLE.fullmatch(name) or not env_file.RESERVED.fullmatch(name)]
     mentioned = _mentioned(report.error, [*unset, *values])
     quoted = [name for name, value in values.items() if re.search(f"['\"]{re.escape(value)}['\"]", report.error)]
@@ -362,7 +362,8 @@ def _load(installation: Installation, candidate: Candidate, modules: dict[str, s
     # The database's variables are often optional, and setting one makes the application read the next.
     servers: dict[str, str] = {}
     while not plain.error and not any(database.role(name) in ("url", "host") for name in given):
-        more = {name: _value(name, installation) for name in plain.unset if installation.database.value(name, PASSWORD, "")}
+        names = (*plain.unset, *installation.answers.stand_ins)
+        more = {name: _value(name, installation) for name in names if installation.database.value(name, PASSWORD, "")}
         if more.keys() <= servers.keys() or (attempt := _required(installation, probe, required | servers | more))[1].error:
             break
         servers |= more

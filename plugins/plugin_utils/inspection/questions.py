@@ -32,7 +32,7 @@ class Answers:
     secrets: tuple[str, ...] = ()
     #: All variables of --env-file, including those that were not imported.
     env_file: dict[str, str] = field(default_factory=dict)
-    #: The servers' addresses that a lab has not imported, each in its own form but with a placeholder for the server.
+    #: The variables for servers that were not imported, with placeholders. The application may read them where the probe cannot see it.
     stand_ins: dict[str, str] = field(default_factory=dict)
     is_lab: bool = False
     #: The application's name in an existing environment, and its pins there, which are kept where possible.

@@ -9,7 +9,7 @@ from typing import Any
 
 from .. import paths
 from ..inventories.application_environment import PLAIN, SECRET
-from . import broker, commands, database, env_file, importing
+from . import broker, commands, env_file, importing
 from .environment import Environment
 from .questions import Answers
 from .workers import shared_variables
@@ -43,9 +43,8 @@ class Request:
         self.edited = {name: value for name, value in _decisions(self.current).items() if value != _decisions(record.settings)[name]}
         self._variables = env_file.read(Path(options["env_file"])) if options["env_file"] else {}
         self.imported, self.remarks = importing.read(Path(options["env_file"]), with_servers=not is_lab) if self._variables else ({}, [])
-        for name, value in self._variables.items():
-            if name not in self.imported and (importing.is_address(name, value) or database.role(name) == "engine"):
-                record.stand_ins[name] = value if database.role(name) == "engine" else importing.stand_in(value)
+        skipped = {name: value for name, value in self._variables.items() if name not in self.imported}
+        record.stand_ins |= importing.stand_ins(skipped)
         chosen = {name: str(options[name]) for name in ANSWERS if options[name]}
         typed = {kind: [commands.given(text, kind) for text in options[kind]] for kind in COMMANDS if options[kind]}
         workers = typed.get("worker", ())

@@ -102,7 +102,10 @@ def _database(proposal: Proposal, installation: Installation, loaded: Loaded, un
     proposal.settings["celery_app_check_database"] = True
     if is_given:
         return []
-    is_fixed = report.database not in ("", "sqlite3") and not has_url and not any(database.role(name) == "host" for name in names)
+    # The application may ignore a variable of --env-file, so that counts only if it has moved the database.
+    is_moved = found.kind != "postgresql" or report.database_host in LOOPBACK
+    has_address = any(database.role(name) in ("url", "host") and (is_moved or name not in answers.stand_ins) for name in names)
+    is_fixed = report.database not in ("", "sqlite3") and not has_address
     if is_fixed and (answers.is_lab or "." not in report.database_host) and (not names or report.database_host not in LOOPBACK):
         problem = f"Django's settings fix the database's address as {report.database_host or 'a local socket'}."
         proposal.obstacles.append(Obstacle(f"{problem} Make them read it from variables, such as DB_HOST or DATABASE_URL."))
