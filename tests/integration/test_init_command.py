@@ -12,9 +12,11 @@ from pathlib import Path
 
 import pytest
 import yaml
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import rehearsal
 
 from support import REPOSITORY
 from support.build_site import write
+from support.targets import slow_cases
 
 APPLICATION = "from celery import Celery\napp = Celery()\n@app.task\ndef mail(): pass\n"
 VARIABLES = {"API_KEY": 'hunter2 {{ x }} "\\ ü', "GREETING": "Hello {{ name }} {#"}
@@ -135,6 +137,34 @@ def test_printed_commands_remove_the_obstacles_and_keep_edits(tmp_path):
     assert "celery_app_name: store  # renamed" in main.read_text()
     first = yaml.safe_load(main.read_text())
     assert (first["celery_app_queues"], first["celery_app_environment"]) == (["billing"], {"REGION": "eu"})
+
+
+@pytest.mark.parametrize("workers", ["", *slow_cases("app2")])
+def test_rehearsal_reads_a_beat_host_only_if_there_is_no_worker_host(tmp_path, workers):
+    hosts = f"[redis]\napp1\n[celery_beat]\napp1\n[celery_worker]\n{workers}\n"
+    settings = {"celery_app_name": "clock", "celery_app_application": "clock", "celery_app_redis_password": "unused"}
+    inventory = write(tmp_path / "inventory", {"hosts": hosts, "group_vars/all.yml": yaml.safe_dump(settings)})
+
+    inputs = rehearsal._inputs(inventory, tmp_path, tmp_path / "output", (), preflight=False)
+
+    assert "error" not in inputs, inputs["error"]
+    assert ("--pool=none" in inputs["options"]) == (not workers)
+
+
+@pytest.mark.slow
+@has_debians_python
+def test_application_that_only_schedules_is_ready_without_workers(tmp_path):
+    source = "from celery import Celery\napp = Celery(beat_schedule={'daily': {'task': 'billing.close_day', 'schedule': 86400}})\n"
+    clock = write(tmp_path / "clock", {"requirements.txt": "celery==5.7.0\n", "clock.py": source})
+    assert "remove this application's hosts from the group celery_worker" in init(clock, *LAB, "--application=clock")[1]
+    hosts = clock / "celery-stack/inventory/hosts.yml"
+    inventory = yaml.safe_load(hosts.read_text())
+    del inventory["all"]["children"]["celery_worker"]
+    hosts.write_text(yaml.safe_dump(inventory))
+
+    _, output = init(clock)
+
+    assert "Ready to deploy" in output, output
 
 
 @has_debians_python
