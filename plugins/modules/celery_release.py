@@ -661,7 +661,7 @@ def work(module: AnsibleModule, dest: Path) -> None:
         installed = any(line.address == SOURCE for line in lines) or (module.params["install"] and builders(source) is not None)
         python = required_python(source, requirements, lines, installed=installed)
     except (BadRequirements, OSError, tomllib.TOMLDecodeError) as error:
-        module.fail_json(msg=f"Cannot package the application: {error}")
+        module.fail_json(msg=f"Cannot package the application: {error}{recorded_commit.advice(kept) if kept else ''}")
 
     archive = dest / (f"{release}-{folder.name}.tar.gz" if vendor else f"{release}.tar.gz")
     # A cache on the controller, so written in check mode too: the check can then look at the release.

@@ -120,6 +120,7 @@ options:
   deploy_commands:
     description: >-
       A digest of each deploy command. C(checked) compares them with those of the last deploy, and C(active) records that they have run.
+      With I(keep_release), only a new host records them.
     type: list
     elements: str
   keep_release:
@@ -211,6 +212,10 @@ runs_workers:
   description: Whether the current revision has workers, and the host is not drained.
   returned: when state is checked
   type: bool
+untested:
+  description: Whether the current revision has not passed its test yet.
+  returned: when state is checked
+  type: bool
 rejected:
   description: The name of the release that the run's hosts should leave.
   returned: when a deploy has rolled back because of its release, or would have if the host were not new
@@ -299,7 +304,7 @@ def work(module: AnsibleModule, systemd: Systemd) -> dict[str, Any]:
                 site.check()
             else:
                 site.check_and_record()
-        result |= {"revisions": site.revisions, "runs_workers": site.runs_workers()}
+        result |= {"revisions": site.revisions, "runs_workers": site.runs_workers(), "untested": site.is_untested()}
         return {"changed": bool(site.stale or systemd.removed), "removed": site.stale, "commands_due": site.commands_due(), **result}
     earlier = legacy.is_here()
     if module.check_mode:

@@ -140,6 +140,10 @@ class Project:
 @pytest.mark.parametrize("is_url", [False, True])
 def test_new_host_gets_the_recorded_commit(tmp_path, is_url):
     project = Project(tmp_path, is_url)
+    if not is_url:
+        library = Project(tmp_path / "library")
+        library.write("library")
+        project.git("-c", "protocol.file.allow=always", "submodule", "--quiet", "add", "../library/repository", "shop/library")
     project.write("released = True")
     code, shown, released = project.pack()
     assert code == 0, shown
@@ -160,7 +164,7 @@ def test_new_host_gets_the_recorded_commit(tmp_path, is_url):
     [
         ("{}-dirty", "It was built with uncommitted changes"),
         pytest.param("{}", "now gives another release", marks=pytest.mark.slow),
-        pytest.param("0123456789ab", "lacks the commit 0123456789ab", marks=pytest.mark.slow),
+        pytest.param("0123456789ab", "A new host needs the commit 0123456789ab", marks=pytest.mark.slow),
     ],
 )
 def test_release_that_cannot_be_built_again_is_refused(tmp_path, commit, reason):

@@ -920,6 +920,7 @@ def test_host_keeps_a_release_that_breaks_a_task_if_it_is_only_to_fail(host):
         message = host.fail_to_deploy("b", None, try_command=COMPARE, broken_tasks="fail")
         assert "shop.mail failed in 9 of 9 runs with NameError\nThis host keeps the new release." in message
         assert "Roll back: celery-stack -e production rollback --application shop" in message
+        assert host.revision("checked")["untested"]
         assert "celery-stack -e production dead-letters replay --all --task shop.mail" in message
     assert (host.letter(), (host.top / "previous").resolve().name[0]) == ("b", "a")
     host.fail_to_deploy("b", None, try_command=COMPARE)
@@ -928,7 +929,10 @@ def test_host_keeps_a_release_that_breaks_a_task_if_it_is_only_to_fail(host):
 
 def test_new_host_runs_no_deploy_commands_for_the_release_that_it_joins(host):
     host.deploy("a", commit="0123456789ab", deploy_commands=["migrate"], keep_release=True)
-    assert (host.checked["commands_due"], Revision(f"{host.top}/current").commit()) == (False, "0123456789ab")
+    assert not host.checked["commands_due"]
+    assert Revision(f"{host.top}/current").origin() == {"commit": "0123456789ab", "commands": ["migrate"]}
+    host.deploy("a", deploy_commands=["migrate"], keep_release=False)
+    assert not host.checked["commands_due"]
 
 
 def test_deploy_of_settings_is_not_compared(host):

@@ -117,6 +117,12 @@ def test_host_that_cannot_be_restored_is_named():
     ]
 
 
+def test_repeated_deploy_begins_at_the_host_that_has_failed():
+    checks = {"host1": {}, "host2": {"new_revision": True}, "host3": {"untested": True}}
+    hostvars = {name: {"__celery_app_checked": check | {"runs_workers": True, "current": OLD}} for name, check in checks.items()}
+    assert _switch_order({"celery_worker": NAMES}, hostvars) == ["host3", "host2", "host1"]
+
+
 def test_rejection_restores_no_host_of_another_application():
     run = Run(("switches", "rejects", "switches"), lambda order: [order])
     results = {"facts": {}, "checked": run.checked, "activated": run.activated, "finished": {}}

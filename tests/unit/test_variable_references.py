@@ -85,4 +85,6 @@ def test_play_that_reads_the_model_imports_a_role() -> None:
     """An included role's variables are not defined in the play, not even for the condition of the include."""
     plays = [play for path in (REPOSITORY / "playbooks").rglob("*.yml") for _, play in scopes(path, code(path)) if "\n  hosts:" in play]
 
-    assert [play.splitlines()[0] for play in plays if REFERENCE.search(play) and not re.search(r"import_role:|\n  roles:", play)] == []
+    assert [
+        play.splitlines()[0] for play in plays if REFERENCE.search(play) and not re.search(r"import_role:|\n  roles:|- \*variables", play)
+    ] == []

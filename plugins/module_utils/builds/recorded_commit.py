@@ -29,14 +29,29 @@ def check_out(git: Git, commit: str, dest: Path, source: Path, *paths: str | Pat
     try:
         name = git(top, "rev-parse", "--verify", "--quiet", f"{commit}^{{commit}}")[0].strip()
     except OSError:
-        raise OSError(f"{top} lacks the commit {commit}, which the other hosts run. Fetch it, and repeat the command") from None
+        raise OSError(f"{top} lacks the commit {commit}. In a shallow clone, run git fetch --unshallow, or set fetch-depth: 0") from None
     copy = dest / f"kept-{hashlib.sha256(bytes(top)).hexdigest()[:8]}.git"
     copy.mkdir(mode=0o700, exist_ok=True)
     git(copy, "init", "--quiet")
     # By its name, because no branch need contain it.
     git(copy, "fetch", "--quiet", "--depth=1", top.as_uri(), name)
     git(copy, "checkout", "--quiet", "--force", "--detach", name)
-    git(copy, "submodule", "--quiet", "update", "--init", "--recursive", "--force")
+    _check_out_submodules(git, top, copy)
     git(copy, "clean", "--quiet", "-ffd")
     places = (Path(path).resolve() for path in (source, *paths))
     return [copy / path.relative_to(top) if path.is_relative_to(top) else path for path in places]
+
+
+def _check_out_submodules(git: Git, top: Path, copy: Path) -> None:
+    """Take the submodules from the user's work tree, which needs neither the network nor a login."""
+    entries = git(copy, "config", "--null", "--file=.gitmodules", "--list") if (copy / ".gitmodules").exists() else []
+    for key, _, path in (entry.partition("\n") for entry in entries):
+        if key.endswith(".path") and git(copy, "ls-files", "-z", "--", path):
+            git(copy, "config", f"{key.removesuffix('.path')}.url", top / path)
+            git(copy, "-c", "protocol.file.allow=always", "submodule", "--quiet", "update", "--init", "--force", "--", path)
+            _check_out_submodules(git, top / path, copy / path)
+
+
+def advice(commit: str) -> str:
+    """Return the line that follows an error in building a recorded commit."""
+    return f"\nA new host needs the commit {commit}, which the other hosts run. If it cannot be built, deploy without --keep-release."

@@ -54,7 +54,7 @@ class Activation(Restoration):
         if self.wanted != before and not set(self._paths) <= set(contents_of(self.folder(self.wanted), ["*"])):
             shutil.rmtree(self.folder(self.wanted), ignore_errors=True)
             copy(self._next, self._paths, self.folder(self.wanted))
-        if self._module.params.get("deploy_commands") is not None and not self._module.params["keep_release"]:
+        if self._module.params.get("deploy_commands") is not None and (self.new_release() or not self._module.params["keep_release"]):
             history.commands = self._module.params["deploy_commands"]
         original, release = deepcopy(history), history.name_at(os.path.join(self._next, RELEASE))
         history.begin(release, self.wanted != before, self._module.params["rollback"])

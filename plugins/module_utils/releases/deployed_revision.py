@@ -91,16 +91,17 @@ class Revision:
         link = self.directory / "release"
         return os.readlink(link) if link.is_symlink() and link.exists() else ""
 
-    def commit(self) -> str:
-        """Return the Git commit that the host's history records for the release; '' if it is unknown."""
+    def origin(self) -> dict[str, Any]:
+        """Return the release's Git `commit` and the digests of the last deploy's `commands`, as far as the host's history has them."""
         release = Path(self.release() or "/")
         with suppress(OSError, ValueError, LookupError, TypeError):
-            return printable(json.loads((release.parent / HISTORY_FILE).read_bytes())["releases"][release.name]["commit"], 100)
-        return ""
+            history = json.loads((release.parent / HISTORY_FILE).read_bytes())
+            return {"commit": printable(history["releases"][release.name]["commit"], 100), "commands": history.get("commands")}
+        return {}
 
     def profile(self) -> dict[str, Any]:
         """Return the facts that the filter `storage_plans` compares. They contain no secret. A damaged revision has an `error`."""
-        found: dict[str, Any] = {"release": self.release(), "image": self.text("release/image"), "commit": self.commit()}
+        found: dict[str, Any] = {"release": self.release(), "image": self.text("release/image"), **self.origin()}
         found["timers"] = sorted(path.name for path in self.directory.glob(f"{TIMERS}/*.timer"))
         try:
             settings: dict[str, Any] = {name: value for name, value in self.settings().items() if name in STORAGE_SETTINGS}

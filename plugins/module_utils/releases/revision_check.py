@@ -86,6 +86,10 @@ class RevisionCheck(HostRevisions):
         """Return whether a switch of this host would try the release on workers that have run the previous one."""
         return not os.path.exists(DRAINED) and any("-worker@" in unit for unit in self.units(self.running()))
 
+    def is_untested(self) -> bool:
+        """Return whether an earlier run has switched this host, and its test has not passed."""
+        return bool(self._module.params["releases"] and self.running() and self._history().untested)
+
     def check(self) -> None:
         """Run the check of the wanted revision, and pass on its warnings.
 

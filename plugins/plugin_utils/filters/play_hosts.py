@@ -5,6 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+#: The results of the check that make a host a better canary, most important first. A host whose test has not passed precedes the others,
+#: so that a repeated deploy stops there again.
+_SWITCHES_EARLIER = ("runs_workers", "current", "untested", "new_revision")
+
 
 def _hosts(groups: Mapping[str, Sequence[str]], pattern: str) -> list[str]:
     """Return the hosts of a pattern such as `redis:rabbitmq:!celery_alias`, in Ansible's order.
@@ -21,19 +25,14 @@ def _hosts(groups: Mapping[str, Sequence[str]], pattern: str) -> list[str]:
 def _switch_order(groups: Mapping[str, Sequence[str]], hostvars: Mapping[str, Mapping[str, Any]] | None) -> list[str]:
     """Return the worker and beat hosts whose next revision this run has checked, in the order in which they switch.
 
-    Ansible forms its batches before it drops unreachable hosts. The first batch is the canary, so hosts that run workers and have
-    something to try come first, and new hosts last. Without `hostvars`, as for --list-hosts, all hosts are returned.
+    Ansible forms its batches before it drops unreachable hosts. Without `hostvars`, as for --list-hosts, all hosts are returned.
     """
     hosts = _hosts(groups, "celery_worker:celery_beat")
     if hostvars is None:
         return hosts
     checks = {host: hostvars[host].get("__celery_app_checked") for host in hosts if host in hostvars}
-    ranks = {
-        host: (not check.get("runs_workers"), not check.get("current"), not check.get("new_revision"), host)
-        for host, check in checks.items()
-        if check is not None
-    }
-    return sorted(ranks, key=ranks.__getitem__) or ["!all"]
+    reached = {host: check for host, check in checks.items() if check is not None}
+    return sorted(reached, key=lambda host: ([not reached[host].get(key) for key in _SWITCHES_EARLIER], host)) or ["!all"]
 
 
 class FilterModule:

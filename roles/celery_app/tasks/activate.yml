@@ -11,7 +11,8 @@
     releases: "{{ celery_app_home }}/releases"
     keep_releases: "{{ celery_app_keep_releases }}"
     rollback: "{{ __celery_app_rollback | default(omit) }}"
-    deploy_commands: "{{ celery_app_deploy_commands | map('hash', 'sha256') if __celery_app_rollback is not defined else omit }}"
+    deploy_commands: "{{ omit if __celery_app_rollback is defined
+      else __celery_app.fleet_commands if __celery_app.joins else celery_app_deploy_commands | map('hash', 'sha256') }}"
     keep_release: "{{ site_keep_release }}"
     failure_note: "{{ __celery_app.failure_note }}"
     overlap: "{{ celery_worker_overlap }}"

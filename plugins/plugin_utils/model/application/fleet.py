@@ -58,6 +58,12 @@ class Fleet(Base):
         return self._joins(self.settings.host)
 
     @derived
+    def fleet_commands(self) -> list[str] | None:
+        """The digests of the deploy commands that have run for the fleet's release; None if they are unknown."""
+        found = (self._running_on(host).get("commands") for host in self.hosts if not self._joins(host))
+        return next((commands for commands in found if commands is not None), None)
+
+    @derived
     def keeps_release(self) -> bool:
         return self.settings.switch("site_keep_release") and not self.joins
 
