@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
 from celery_platform._core.run_records import OTHERS, Tallies, Tally
-from celery_platform._observability.regressions import Trial
+from celery_platform._observability.regressions import ERROR_PATIENCE, Trial
 from celery_platform._observability.run_history import Baseline, Standing
 from celery_platform._observability.run_summary import Summary, TaskLife
 
@@ -16,6 +17,8 @@ from celery_platform._observability.run_summary import Summary, TaskLife
 FIRST_RUNS = 30
 #: The number of tasks of each kind in the evidence, which must fit on a command line.
 MAX_TASKS = 100
+#: The error of a call that does not fit a task's parameters. Its last frame is the caller, in Celery or in this package.
+WRONG_ARGUMENTS = re.compile(r"TypeError at (app/(trace|task|autoretry)\.py|_execution/)")
 
 
 def evidence(summaries: Mapping[str, Summary | None], release: str, trial: Trial) -> dict[str, Any]:
@@ -36,9 +39,13 @@ class RestoredRelease:
     """The runs of the workers that have returned to an earlier release, compared with the `evidence` of the rejected release."""
 
     def __init__(self, summaries: Mapping[str, Summary | None], evidence: Mapping[str, Any]) -> None:
-        self._broken, self._worked = evidence["broken"], evidence["worked"]
-        workers = {name: self._since_start(one) for name, one in summaries.items() if one and one.release != evidence["release"]}
-        self._tallies = Tallies.merged(worker.tasks for worker in workers.values())
+        found = {name: one for name, one in summaries.items() if one and one.release != evidence["release"]}
+        self._tallies = Tallies.merged(worker.tasks for worker in found.values())
+        # The rejected release has sent such calls, and they end with it.
+        misfits = {name for name, tally in self._tallies.items() if WRONG_ARGUMENTS.match(tally.error)}
+        self._broken = evidence["broken"]
+        self._worked = {name: baseline for name, baseline in evidence["worked"].items() if name not in misfits}
+        workers = {name: self._since_start(summary) for name, summary in found.items()}
         self._trial = Trial(workers, next((worker.release for worker in workers.values()), ""), workers)
         self._failing = {found["task"]: found for found in self._trial.regressions()}
         # Also a task whose errors are still too few has not shown that it works.
@@ -57,8 +64,11 @@ class RestoredRelease:
 
     def patience(self) -> float:
         """Return the seconds for which a deploy should keep comparing. 0 if further runs would not change the outcome."""
+        if not self._failing.keys().isdisjoint(self._worked):
+            # The first messages may be those of the rejected release.
+            return ERROR_PATIENCE
         undecided = {*self._broken, *self._worked} - self._working - self._failing.keys()
-        return FIRST_RUNS + self._trial.patience() if undecided and self._failing.keys().isdisjoint(self._worked) else 0
+        return FIRST_RUNS + self._trial.patience() if undecided else 0
 
     def verdict(self) -> dict[str, Any]:
         """Return the tasks by their behaviour.
