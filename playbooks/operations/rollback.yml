@@ -127,6 +127,8 @@
   become: true
   gather_facts: false
   any_errors_fatal: true
+  vars:
+    __rollback_missed: "{{ __celery_app.hosts | select('in', ansible_play_hosts_all) | reject('in', ansible_play_hosts) }}"
   tasks:
     - name: Read the shared variables
       ansible.builtin.import_role:
@@ -141,42 +143,28 @@
         __celery_app_rollback: "{{ __rollback_plan.direction }}"
       when: __rollback is not skipped
 
+    - name: Check that all services have started
+      ansible.builtin.fail:
+        msg: "{{ __celery_app_activated.problem }}"
+      when: __celery_app_activated.problem | default('') | length > 0
+
     - name: Drain the hosts that lack the release
       celery_platform.stack.celery_drain:
         state: drained
         note: by a rollback to a release that this host lacks. Run deploy --keep-release before undrain
       when: inventory_hostname in __rollback_plan.drain | default([]) and __rollback_kept is not skipped and not __rollback_kept.drained
 
-    - name: Check that all services have started
-      ansible.builtin.fail:
-        msg: "{{ __celery_app_activated.problem }}"
-      when: __celery_app_activated.problem | default('') | length > 0
-
-    - name: Check that all hosts were rolled back
-      vars:
-        __rollback_missed: "{{ __celery_app.hosts | select('in', ansible_play_hosts_all) | reject('in', ansible_play_hosts) }}"
-      ansible.builtin.assert:
-        that: __rollback_missed | length == 0
-        fail_msg: >-
-          The rollback of {{ celery_app_name }} is incomplete, because these hosts are unreachable: {{ __rollback_missed | join(', ') }}.
-          The other hosts {{ 'would run' if ansible_check_mode else 'run' }} {{ __rollback.chosen.id }}. Repeat the command when all hosts
-          are reachable. It completes this rollback, and does not go further back.
-        quiet: true
-      when:
-        - __rollback is not skipped
-        - inventory_hostname == __celery_app.first_host
-
     - name: Restore the held tasks for an older runtime
       ansible.builtin.import_role:
         name: celery_platform.stack.celery_app
         tasks_from: requeue_held.yml
-      when: __rollback is not skipped
+      when: __rollback is not skipped and not __rollback_missed
 
     - name: Configure the next rollback to go further back
       celery_platform.stack.celery_releases:
         <<: *releases
         finish: true
-      when: __rollback is not skipped
+      when: __rollback is not skipped and not __rollback_missed
 
     - name: Show the active release
       when:
@@ -194,13 +182,14 @@
               check: "{{ ansible_check_mode }}"
               rollback_commands: "{{ celery_app_rollback_commands | length }}"
               deploy_commands: "{{ celery_app_deploy_commands | length }}"
+              unreachable: "{{ __rollback_missed }}"
           register: __rollback_report
 
         - name: Show the active release
           ansible.builtin.debug:
             msg: "{{ __rollback_report.text }}"
 
-        - name: Check that no host still runs the newer release
+        - name: Check that all hosts were rolled back
           ansible.builtin.fail:
-            msg: "The rollback of {{ celery_app_name }} is incomplete on {{ __rollback_report.problem }}."
+            msg: "{{ __rollback_report.problem }}"
           when: __rollback_report.problem | length > 0

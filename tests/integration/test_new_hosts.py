@@ -85,6 +85,12 @@ def test_other_operations_install_no_release(tmp_path):
     assert site.value("__celery_app.release_directory", "app1").endswith("/bbb-py3.13")
 
 
+def test_other_operations_advise_adding_a_new_host_without_new_code(tmp_path):
+    site = fleet(tmp_path, [probe(), OLD, OLD], site_keep_release=True, __site_reconfigures=True)
+    site.probe = probe()
+    assert "Run `celery-stack deploy --keep-release` first" in "".join(site.judge(host="app1"))
+
+
 def test_deploy_commands_do_not_run_on_a_new_host(tmp_path):
     assert fleet(tmp_path, [probe(), OLD, OLD]).value("__celery_app.first_host", "app1") == "app2"
 

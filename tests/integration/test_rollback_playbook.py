@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 import yaml
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.systemd_units import replace_link
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import rollback
 
 from support import REPOSITORY
 
@@ -167,7 +168,7 @@ def test_rejection_is_neither_hidden_nor_cancelled_by_other_hosts(tmp_path):
     for text in (
         "two: These tasks worked before this release",
         "replay --all --task shop.mail",
-        "untestable: The services started, but the test task could not be run.",
+        "untestable, before its switch was undone: The services started, but the test task could not be run.",
         "Also rolled back, because this run had switched them: one, untestable.",
         "The services of these new hosts were removed again: new.",
         "unreachable, and were neither changed nor checked: down.",
@@ -211,8 +212,15 @@ def test_rollback_with_a_host_that_lacks_the_previous_release(tmp_path, is_neede
 
     assert (code, site.state()) == (2 if is_needed else 0, ("aab", ["current migrate down"])), shown
     assert re.findall(r"Draining (\w+)", shown) == ([] if is_needed else ["new"])
-    assert re.search(r"deploy --keep-release && .* undrain new", shown), shown
+    assert re.search(r"deploy --keep-release( &&|;) .* undrain new", shown), shown
     assert ("it is the last worker of video" in shown) == is_needed
+
+
+def test_incomplete_rollback_names_the_hosts_that_it_has_drained():
+    plan = {"resumed": False, "commands_done": False, "direction": "back", "drain": ["new"], "left": {}}
+    facts = {"result": {"chosen": dict.fromkeys(("name", "built", "source"), "")}, "rollback_commands": 0, "deploy_commands": 0}
+    report = rollback.report({}, application="shop", plan=plan, check=False, unreachable=["down"], **facts)
+    assert ("are drained: new." in report["text"], "unreachable: down." in report["problem"]) == (True, True)
 
 
 @pytest.mark.slow

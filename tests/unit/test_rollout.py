@@ -14,6 +14,10 @@ BROKEN = "shop.mail failed in 9 of 9 runs"
 KINDS = ("switches", "rejects", "keeps", "fails", "lost", "unreachable", "outside", "new", "new rejects", "new fails", "drained", "ahead")
 
 
+def looped(item, **result):
+    return {"ansible_loop_var": "item", "item": item, **result}
+
+
 class Run:
     """Takes the steps of playbooks/_celery.yml and stop.yml, with the results that the module returns."""
 
@@ -35,7 +39,7 @@ class Run:
         self.restore = self.plan()["restore"]
         for item in self.restore:
             self.releases[item["host"]] = self.before[item["host"]]
-        self.message = self.plan(reverted=[{"item": item, "current": self.before[item["host"]]} for item in self.restore])["message"]
+        self.message = self.plan(reverted=[looped(item, current=self.before[item["host"]]) for item in self.restore])["message"]
 
     def activate(self, name):
         kind = self.kinds[name]
@@ -108,7 +112,7 @@ def test_failed_new_host_keeps_only_code_that_other_hosts_run(kinds, is_removed)
 def test_host_that_cannot_be_restored_is_named():
     run = Run(("switches", "rejects", "switches"), lambda order: [order])
     one, three = run.restore
-    reverted = [{"item": one, "unreachable": True, "msg": "No route"}, {"item": three, "failed": True, "msg": "No space", "current": NEW}]
+    reverted = [looped(one, unreachable=True, msg="No route"), looped(three, failed=True, msg="No space", current=NEW)]
     assert run.plan(reverted=reverted)["message"].splitlines()[1:] == [
         "host1: It could not be rolled back. No route",
         "host3: It could not be rolled back. No space",

@@ -74,8 +74,9 @@ def report(
     check: bool,
     rollback_commands: int,
     deploy_commands: int,
+    unreachable: Sequence[str] = (),
 ) -> dict[str, str]:
-    """Return the `text`, and the hosts that are a `problem`. `result` comes from `celery_releases`, and the commands are counts."""
+    """Return the `text`, and any `problem`. `result` comes from `celery_releases`, and the commands are counts."""
     chosen = result["chosen"]
     lines = [
         f"{application} {'would run' if check else 'runs'} {chosen['name']}, built {chosen['built']} UTC from {chosen['source']}. "
@@ -90,16 +91,26 @@ def report(
             "This is a step forward, so neither rollback nor deploy commands were run. "
             "If the release needs its deploy commands, run them with celery-exec."
         )
-    join = command("deploy --keep-release")
+    join, undrain = command("deploy --keep-release"), command("undrain")
     if hosts := ",".join(plan["drain"]):
-        lines.append(f"These hosts lack that release, and {'would be' if check else 'are'} drained: {hosts}.")
-        lines.append(f"To let them rejoin, run: {join} && {command('undrain')} {hosts}")
-    problems = [
+        lines += [
+            f"These hosts lack that release, and {'would be' if check else 'are'} drained: {hosts}.",
+            f"To let them rejoin, run: {join} && {undrain} {hosts}",
+            "If that release cannot be built again, undrain them after the deploy of a fix.",
+        ]
+    # If the release cannot be built again, the host must still be undrained.
+    lines += [
         f"{host} lacks that release, and {'would keep' if check else 'keeps'} running the newer one, because {reason}. "
-        f"To switch it, with a pause, run: {command('drain')} {host} && {join} && {command('undrain')} {host}"
+        f"Deploy a fix, or switch it with a pause: {command('drain')} {host} && {join}; {undrain} {host}"
         for host, reason in plan["left"].items()
     ]
-    return {"text": "\n".join([*lines, *problems]), "problem": "" if check else ", ".join(plan["left"])}
+    problem = f"The rollback of {application} is incomplete on {', '.join(plan['left'])}." if plan["left"] and not check else ""
+    if unreachable:
+        problem = (
+            f"The rollback of {application} is incomplete, because these hosts are unreachable: {', '.join(unreachable)}. Repeat the "
+            "command when all hosts are reachable. It completes this rollback, and does not go further back."
+        )
+    return {"text": "\n".join(lines), "problem": problem}
 
 
 def _deployed(release: Release) -> str:

@@ -97,7 +97,10 @@ def _failures(hosts: Sequence[Host]) -> Iterator[str]:
     """Yield each message once, with its hosts. A verdict on the release comes first."""
     ranked = sorted(hosts, key=lambda host: (host.result is not Result.KEPT, not host.rejected, host.name))
     for message in dict.fromkeys(message for host in ranked for message in host.messages):
-        yield f"{_names(host for host in hosts if message in host.messages)}: {message}"
+        own = [host for host in hosts if message in host.messages]
+        # The message may say that the host keeps the release.
+        is_outdated = all(host.result is Result.RESTORED and not host.rejected for host in own)
+        yield f"{_names(own)}{', before its switch was undone' if is_outdated else ''}: {message}"
 
 
 def _consequences(application: str, hosts: Sequence[Host], rejected: str) -> Iterator[str]:
@@ -166,11 +169,11 @@ def plan(
         checked: the results of the state `checked`.
         activated: the results of the state `active`.
         finished: the results of the state `finished`.
-        reverted: the results for `restore`, each with its `item`.
+        reverted: the results for `restore`, as a loop registers them.
     """
     restore: list[dict[str, Any]] = []
     messages = []
-    undone = {step["item"]["host"]: step for step in reverted if not step.get("skipped")}
+    undone = {step[step["ansible_loop_var"]]["host"]: step for step in reverted if not step.get("skipped")}
     for application, names in applications.items():
         steps = {name: [one[name] for one in (activated, finished) if name in one and not one[name].get("skipped")] for name in names}
         hosts = {name: _host(name, bool(facts.get(name, {}).get("unreachable")), checked.get(name), steps[name]) for name in names}

@@ -52,7 +52,9 @@ rules:
       or __celery_app.running.release | default('') | dirname == celery_app_home | normpath ~ '/releases'
     problem: runs no release of {{ celery_app_name }} in {{ celery_app_home }} that this run could keep
     file: none, the release is on the host
-    allowed: a deployed host. Run `celery-stack deploy` first
+    allowed: >-
+      a deployed host. Run `celery-stack deploy{{ ' --keep-release' if __celery_app.fleet_releases and not __celery_app.running else '' }}`
+      first
   - variable: "{{ inventory_hostname }}"
     that: not __celery_app.joins or __celery_app.fleet_releases | length > 0
     problem: runs no release of {{ celery_app_name }} that this run could keep, and neither does another host of this run

@@ -55,7 +55,8 @@
       {% else %}
       It was not built from a Git commit, and the source, the build settings or the version of Celery Platform have changed since.
       {% endif %}
-      Nothing was changed. Deploy a commit to all hosts, without --keep-release, or add --limit '!{{ inventory_hostname }}'.
+      Nothing was changed. Add --limit '!{{ inventory_hostname }}', or deploy without --keep-release. That installs celery_app_source on
+      all hosts, so check that it names the code that they should run, especially after a rollback.
   vars:
     __kept: "{{ __celery_app.fleet_releases[0] }}"
   when: __celery_app.joins and __celery_app.fleet_releases and not __celery_app.is_fleet_release

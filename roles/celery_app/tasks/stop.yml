@@ -17,23 +17,24 @@
 
     - name: Restore the previous release, host by host
       celery_platform.stack.celery_revision:
-        application: "{{ item.application }}"
-        path: "{{ item.path }}"
-        releases: "{{ item.releases }}"
-        keep_releases: "{{ item.keep_releases }}"
-        links: "{{ item.links }}"
-        overlap: "{{ item.overlap }}"
-        try_command: "{{ item.try_command }}"
-        program: "{{ item.program }}"
-        previous: "{{ item.previous }}"
-        rejected: "{{ item.rejected }}"
-        blamed: "{{ item.blamed }}"
-        unjudged: "{{ item.unjudged or omit }}"
+        application: "{{ __celery_app_undo.application }}"
+        path: "{{ __celery_app_undo.path }}"
+        releases: "{{ __celery_app_undo.releases }}"
+        keep_releases: "{{ __celery_app_undo.keep_releases }}"
+        links: "{{ __celery_app_undo.links }}"
+        overlap: "{{ __celery_app_undo.overlap }}"
+        try_command: "{{ __celery_app_undo.try_command }}"
+        program: "{{ __celery_app_undo.program }}"
+        previous: "{{ __celery_app_undo.previous }}"
+        rejected: "{{ __celery_app_undo.rejected }}"
+        blamed: "{{ __celery_app_undo.blamed }}"
+        unjudged: "{{ __celery_app_undo.unjudged or omit }}"
         state: reverted
-      delegate_to: "{{ item.host }}"
+      delegate_to: "{{ __celery_app_undo.host }}"
       loop: "{{ __celery_app_plan.restore }}"
       loop_control:
-        label: "{{ item.host }}"
+        loop_var: __celery_app_undo
+        label: "{{ __celery_app_undo.host }}"
         break_when: __celery_app_reverted.kept is defined
       register: __celery_app_reverted
       # The last task reports each host that has failed.
