@@ -33,6 +33,12 @@ def other_clients(client: Client) -> list[dict[str, str]]:
     ]
 
 
+def _is_own_program(client: Connection) -> bool:
+    """Return whether a connection is from a program of the roles. The disk guard of 0.8.0 sets no name, but only polls a setting."""
+    is_local = client["addr"].rpartition(":")[0] == client["laddr"].rpartition(":")[0]
+    return client["name"] == CLIENT_NAME or (is_local and (client["user"], client["cmd"]) == ("default", "config|get"))
+
+
 def addresses_of(bind: Sequence[str]) -> set[str]:
     """Return the addresses that the words of the directive `bind` stand for, with `0.0.0.0` and `::` as the wildcards."""
     names = (word.removeprefix("-") for word in bind)
@@ -77,7 +83,7 @@ class Preview:
         self._client, self._listener, self._own_users = client, listener, own_users
         self._old = client.pairs("CONFIG", "GET", "*")
         # The roles' own programs follow the new settings, and a replica's link to its master is an outgoing connection.
-        self.clients = [one for one in other_clients(client) if one["name"] != CLIENT_NAME and "M" not in one["flags"]]
+        self.clients = [one for one in other_clients(client) if not _is_own_program(one) and "M" not in one["flags"]]
 
     def _listener_lockout(self, client: Connection) -> str:
         return "" if "U" in client["flags"] else self._listener.lockout(client["laddr"], self._old)
