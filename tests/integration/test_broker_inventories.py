@@ -70,6 +70,15 @@ def test_worker_outside_pki_needs_no_certificate_if_it_is_optional(tmp_path, bro
     assert ("TLS_CERT_FILE" in environment, "TLS_KEY_FILE" in environment) == (has_certificate, has_certificate)
 
 
+@pytest.mark.parametrize("broker", ["redis", "rabbitmq"])
+def test_strict_verification_is_a_warning_only_for_redis(tmp_path, broker):
+    inventory = site(tmp_path, {broker: ["one"], "pki": ["one"]}, pki_private_ca=False, **{f"{broker}_tls": True})
+    inventory.probe = PROBE | {"certificate": PROBE["certificate"] | {"strict_error": "no key usage"}}
+
+    assert inventory.judge("pki") == []
+    assert ("no key usage" in str(inventory.warnings)) == (broker == "redis")
+
+
 @pytest.mark.parametrize(("members", "is_isolated"), [([], True), (["rabbit@one"], True), (["rabbit@one", "rabbit@two"], False)])
 def test_single_node_with_a_teams_certificate_is_managed_over_loopback(tmp_path, members, is_isolated):
     probe = {"rabbitmq_check": {"cluster": members}}

@@ -17,7 +17,7 @@ LOADED_BY_RABBITMQ, VERIFIED_BY_RABBITMQ = "loadedByRabbitmq", "verifiedByRabbit
 Need = tuple[str, str]
 
 
-def _runs(settings: Settings, broker: str) -> bool:
+def runs_with_tls(settings: Settings, broker: str) -> bool:
     """Return whether this host runs a broker with TLS."""
     is_member = settings.in_group(broker) or (broker == "redis" and settings.in_group("redis_sentinel"))
     return is_member and settings.flag(f"{broker}_tls")
@@ -54,9 +54,9 @@ def address_on_host(settings: Settings, broker: str) -> str:
 def server_names(model: Deployment, settings: Settings) -> Iterator[Need]:
     """Yield the names under which something connects to this host's services."""
     is_monitored = bool(settings.group("monitoring"))
-    if _runs(settings, "redis"):
+    if runs_with_tls(settings, "redis"):
         yield _address(settings, "redis_address", "Redis's clients connect")
-    if _runs(settings, "rabbitmq"):
+    if runs_with_tls(settings, "rabbitmq"):
         shared = settings.text("rabbitmq_tls_name") if model.rabbitmq.application_names else ""
         if shared:
             yield shared, f"The applications verify the name {shared}. To use a name that all nodes have, set rabbitmq_tls_name"
@@ -67,7 +67,9 @@ def server_names(model: Deployment, settings: Settings) -> Iterator[Need]:
             yield name, f"The other RabbitMQ nodes verify the name {name}, which is rabbitmq_host"
     for broker in ("redis", "rabbitmq"):
         has_clients = any(map(settings.in_group, settings.items(f"{broker}_client_groups")))
-        if not (_runs(settings, broker) and len(settings.group(broker)) == 1 and has_clients and _verifies_address(settings, broker)):
+        if not (
+            runs_with_tls(settings, broker) and len(settings.group(broker)) == 1 and has_clients and _verifies_address(settings, broker)
+        ):
             continue
         if (name := address_on_host(settings, broker)) != settings.text(f"{broker}_address"):
             yield name, f"This host's applications connect to {name}, unless {broker}_bind lists {broker}_address"
@@ -87,12 +89,12 @@ def server_purposes(model: Deployment, settings: Settings) -> Iterator[Need]:
     if has_pages or any(server_names(model, settings)):
         yield SERVER, f"The host's servers need {SERVER}"
     for broker, title in (("redis", "Redis"), ("rabbitmq", "RabbitMQ")):
-        if _runs(settings, broker) and len(settings.group(broker)) > 1:
+        if runs_with_tls(settings, broker) and len(settings.group(broker)) > 1:
             yield (
                 CLIENT,
                 f"The {title} hosts authenticate to each other, which needs {CLIENT}. Use the private CA if yours cannot issue that",
             )
-        elif _runs(settings, broker) and _requires_certificates(settings, broker):
+        elif runs_with_tls(settings, broker) and _requires_certificates(settings, broker):
             yield (
                 CLIENT,
                 f"{title} requires client certificates, also from the role's own checks, which needs {CLIENT}. To allow clients with TLS "
@@ -119,7 +121,7 @@ def client_purposes(model: Deployment, settings: Settings) -> Iterator[Need]:
 def rabbitmq_purposes(settings: Settings) -> dict[str, list[str]]:
     """Return the further purposes that RabbitMQ gives the `host` and `client` certificates. Its metrics always use mutual TLS."""
     found: dict[str, list[str]] = {"host": [], "client": []}
-    if _runs(settings, "rabbitmq"):
+    if runs_with_tls(settings, "rabbitmq"):
         is_verified = len(settings.group("rabbitmq")) > 1 or settings.group("monitoring") or _requires_certificates(settings, "rabbitmq")
         found["host"] = [LOADED_BY_RABBITMQ, *([VERIFIED_BY_RABBITMQ] if is_verified else [])]
     is_client = any(map(settings.in_group, settings.items("rabbitmq_client_groups")))

@@ -120,8 +120,8 @@ class Pki(Section):
 
     @derived
     def strict_error(self) -> str:
-        """Why Python 3.13 refuses the certificate of this host's servers, although the brokers accept it."""
-        return self.model.probe.optional.certificate_strict_error if certificate_needs.SERVER in self.purposes["host"] else ""
+        """Why Redis clients on Python 3.13 refuse the certificate of this host's Redis or Sentinel, although the brokers accept it."""
+        return self.model.probe.optional.certificate_strict_error if certificate_needs.runs_with_tls(self.settings, "redis") else ""
 
     @derived
     def advice(self) -> dict[str, str]:
