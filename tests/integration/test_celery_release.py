@@ -448,6 +448,29 @@ def test_ignored_settings_files_are_named_until_they_are_included_or_excluded(so
     assert warning(exclude=(ignored[0],), include=(*ignored[1:],)) == ""
 
 
+def test_ignored_files_of_development_tools_are_not_named(source: Path) -> None:
+    ignored = ["docker-compose.override.yml", "compose.override.yaml", "poetry.toml", "shop/_version.py"]
+    write(source, dict.fromkeys(ignored, "") | {".gitignore": "\n".join(ignored)})
+
+    assert celery_release.exclusions.ignored_settings(source, celery_release.chosen_files(source), ()) == ""
+
+
+def test_unreadable_ignored_file_is_named_and_does_not_fail_the_release(source: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    write(source, {"secrets.yml": "", ".gitignore": "secrets.yml"})
+    open_file, access = Path.open, os.access
+
+    # Root can read a file whatever its mode is.
+    def refuse(path, *arguments):
+        if path.name == "secrets.yml":
+            raise PermissionError(path)
+        return open_file(path, *arguments)
+
+    monkeypatch.setattr(Path, "open", refuse)
+    monkeypatch.setattr(os, "access", lambda path, mode: Path(path).name != "secrets.yml" and access(path, mode))
+
+    assert "lack them: secrets.yml" in celery_release.exclusions.ignored_settings(source, celery_release.chosen_files(source), ())
+
+
 def test_environment_files_are_named_and_can_be_asked_for(source: Path, runtime: Path) -> None:
     write(source, {".env": "A=1", ".env.example": "", "shop/.env.prod": "", "venv/.env": "", ".gitignore": ".env\n/build/\n"})
     write(source, {"build/page.html": "x", "build/page.map": "x"})

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Collection, Iterable, Iterator
 from fnmatch import fnmatch
@@ -29,6 +30,8 @@ OWN_VARIABLE = re.compile(rb"\b(vault_)?(celery_app|celery_platform|redis_requir
 WORKER_GROUP = re.compile(rb"(?m)^\[celery_worker[\]:]|\bcelery_worker:[\s{]*(hosts|children):")
 PASSWORD_FILE = re.compile(r"(?m)^vault_(?:password_file|identity_list)\s*[=:]([^;\n]*)")
 SETTINGS_SUFFIXES = (".py", ".cfg", ".conf", ".ini", ".toml", ".yaml", ".yml")
+#: Files that development tools read or generate, and that Git commonly ignores.
+TOOL_FILES = ("*compose.override.y*ml", "poetry.toml", "_version.py")
 #: Bytes of a file that are searched.
 HEAD = 65536
 
@@ -65,8 +68,11 @@ def ignored_settings(source: Path, packed: Collection[Path], exclude: Collection
     files = {
         file for one in directories for pattern in ("*", "instance/*") for file in one.glob(pattern) if file.suffix in SETTINGS_SUFFIXES
     }
-    found = {file for file in files.difference(packed) if file.is_file() and not is_excluded(file.relative_to(source), exclude)}
-    names = sorted(str(file.relative_to(source)) for file in found and found - deployment_files(source, {*packed, *found}, private))
+    skipped = (*TOOL_FILES, *exclude)
+    found = {file for file in files.difference(packed) if file.is_file() and not is_excluded(file.relative_to(source), skipped)}
+    # An ignored file may belong to another account, such as a container's.
+    readable = {file for file in found if os.access(file, os.R_OK)}
+    names = sorted(str(file.relative_to(source)) for file in found and found - deployment_files(source, {*packed, *readable}, private))
     if not names:
         return ""
     return (
