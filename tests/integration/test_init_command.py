@@ -168,6 +168,18 @@ def test_application_that_only_schedules_is_ready_without_workers(tmp_path):
 
 
 @has_debians_python
+def test_application_without_tasks_is_not_called_ready(tmp_path):
+    source = "from celery import Celery, signals\napp = Celery(beat_schedule={'mail': {'task': 'mail', 'schedule': 60}})\n"
+    source += "@signals.celeryd_init.connect\ndef start_sentry(**_): pass\n"
+    write(tmp_path, {"requirements.txt": "celery==5.7.0\n", "shop.py": source})
+
+    output = init(tmp_path, *LAB, "--application=shop:app")[1]
+
+    assert "Ready to deploy" not in output
+    assert "Deploy only if it imports them when a worker starts" in " ".join(output.split()), output
+
+
+@has_debians_python
 def test_worker_commands_are_kept_and_the_application_gets_the_deploys_variables(tmp_path):
     source = f"import os\n{APPLICATION}assert os.environ.copy().get('LOCKS', '').startswith('redis://')\n"
     shop = write(tmp_path / "shop", {"requirements.txt": "celery==5.7.0\n", "shop.py": source, "Procfile": "w: celery -A shop worker -c9"})

@@ -30,6 +30,8 @@ NEVER_CHECKED = (
     "No host or server was contacted, and no task or deploy command was run. The hosts may lack a library that this machine has. "
     "Releases are read-only, so list the source directories that tasks write to in celery_app_state_folders."
 )
+READY = "Ready to deploy, as far as it was checked. Review the list above."
+NO_TASKS = "The application has no tasks. Deploy only if it imports them when a worker starts, which was not checked:"
 
 
 class UnansweredError(Exception):
@@ -152,7 +154,9 @@ class Initialization:
         if options["broker"] == "redis" and hosts_file.has_group(hosts, "rabbitmq"):
             self._remarks.append("Broker: hosts.yml still has the group rabbitmq. Remove it when no tasks wait there.")
         has_lab_beat = hosts_file.is_lab(hosts) and hosts_file.has_group(hosts, "celery_beat")
-        return list(self._report(found, _schedule_warning(found, inspected[2]) if inspected and has_lab_beat else []))
+        warnings = _schedule_warning(found, inspected[2]) if inspected and has_lab_beat else []
+        verdict = (READY if inspected[2].plain.tasks else NO_TASKS) if inspected else "Review the inventory, and deploy:"
+        return list(self._report(found, warnings, verdict))
 
     def _validate(self) -> None:
         if (self.folder / "__init__.py").exists():
@@ -232,7 +236,7 @@ class Initialization:
         text = re.sub(r"celery-stack (?=deploy|variables|vault)", lambda found: found[0] + selector, text)
         return text.replace(INIT, shlex.join([*INIT.split(), *words]))
 
-    def _report(self, found: Proposal, warnings: list[str]) -> Iterator[str]:
+    def _report(self, found: Proposal, warnings: list[str], verdict: str) -> Iterator[str]:
         yield from found.summary
         yield f"{'Inventory':<13}{os.path.relpath(self.folder / inventory.MAIN)}{'' if self.source else ' (no application was inspected)'}"
         remarks = [*self._remarks, *found.undecided]
@@ -249,10 +253,7 @@ class Initialization:
         elif self.is_check:
             yield "Nothing was written, so the deploy's checks did not run."
         else:
-            yield (
-                "Ready to deploy, as far as it was checked. Review the list above." if self.source else "Review the inventory, and deploy:"
-            )
-            yield self._localized("  $ celery-stack deploy")
+            yield from (verdict, self._localized("  $ celery-stack deploy"))
         for number, (text, command) in enumerate(found.obstacles, 1):
             first, *rest = re.sub(r"[\x00-\x09\x0b-\x1f\x7f-\x9f]", " ", self._localized(text)).splitlines()
             yield from (f"{number:>3}. {first}", *(f"       {line}" for line in rest))
