@@ -411,6 +411,14 @@ def test_failure_has_its_root_cause_but_no_options_of_libraries(tmp_path):
     assert obstacle.text.endswith("the last one first: REGION, SHOP_ZONE")
 
 
+def test_handled_import_error_is_not_reported_as_the_root_cause(tmp_path):
+    files = application("try:\n    import optional_library\nexcept ImportError:\n    import missing_library")
+
+    (obstacle,) = inspect(tmp_path, files).obstacles
+
+    assert ("missing_library" in obstacle.text, "optional_library" in obstacle.text) == (True, False)
+
+
 def test_trial_has_the_import_path_of_a_release(tmp_path):
     files = application("import subprocess, sys", "subprocess.run([sys.executable, '-I', '-c', 'import models, helpers'], check=True)")
     files |= {"models.py": "", "lib/helpers.py": "import os\nassert 'PYTHONPATH' not in os.environ"}

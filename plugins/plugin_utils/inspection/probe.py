@@ -188,6 +188,9 @@ def describe_error(error: BaseException, roots: tuple[str, ...], unset: list[str
     # logging.config, for example, hides a missing package behind an error of its own.
     chain = [error]
     while (cause := chain[-1].__cause__ if chain[-1].__suppress_context__ else chain[-1].__context__) and cause not in chain:
+        # After `except ImportError: import other`, the first import's failure was expected.
+        if isinstance(chain[-1], ImportError) and not chain[-1].__cause__:
+            break
         chain.append(cause)
     own = [frame for one in chain for frame in traceback.extract_tb(one.__traceback__) if frame.filename.startswith(roots)]
     place = "".join(f"{os.path.relpath(frame.filename)}:{frame.lineno}: {frame.line}" for frame in own[-1:])

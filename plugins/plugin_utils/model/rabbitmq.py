@@ -195,7 +195,7 @@ class Rabbitmq(Section):
     def _lists_of_nodes(self, variable: str) -> list[list[Any]]:
         """Return a list as each node that sets it has it; the default if none does."""
         settings, own = self.settings, self.settings.items(variable)
-        nodes = [host for host in settings.group("rabbitmq") if settings.inputs.is_set(variable, host)]
+        nodes = sorted(host for host in settings.group("rabbitmq") if settings.inputs.is_set(variable, host))
         if not nodes or self._is_of_play(variable):
             return [own]
         if settings.host not in nodes:
@@ -204,7 +204,7 @@ class Rabbitmq(Section):
         return [own if host == settings.host else settings.items(variable, host=host, default=own) for host in nodes]
 
     def _of_cluster(self, variable: str) -> list[Any]:
-        """Return the entries of all nodes, so that the result does not depend on --limit. For a repeated name, the first node wins."""
+        """Return the entries of all nodes, so that --limit changes nothing. For a repeated entry, the first node by name wins."""
         entries: list[Any] = []
         for listed in self._lists_of_nodes(variable):
             known = list(map(_identity, entries))

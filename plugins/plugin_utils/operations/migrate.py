@@ -71,7 +71,7 @@ def plan(
         text += " The application is then built and checked before the old workers stop."
     if is_new and not services:
         text += (
-            "\nThe inventory lists no producer, so the tasks of your web servers would wait from the switch until you forward them. "
+            "\nThe inventory lists no producer service, so your web servers' tasks would wait from the switch until you forward them. "
             "First add these servers to the group celery_producer, and their services to celery_producer_units."
         )
     return {
