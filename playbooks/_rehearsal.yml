@@ -1,7 +1,7 @@
 ---
 # For `init`, after preflight.yml or _groups.yml: writes the inputs of a worker's build and check to __rehearsal_directory.
 # An application that only schedules another service's tasks has no worker host.
-- name: Read the settings of the first worker host, or else of a beat host
+- name: Read the settings of a worker or beat host
   hosts: "{{ groups | celery_platform.stack._hosts('celery_worker:celery_beat') }}"
   vars_files: "{{ lookup('celery_platform') }}"
   strategy: linear

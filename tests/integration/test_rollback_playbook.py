@@ -216,6 +216,19 @@ def test_rollback_with_a_host_that_lacks_the_previous_release(tmp_path, is_neede
     assert ("it is the last worker of video" in shown) == is_needed
 
 
+@pytest.mark.parametrize("commands", [["digest"], pytest.param(None, marks=pytest.mark.slow)])
+def test_new_host_records_the_commands_of_the_release_that_it_joins(tmp_path, commands):
+    site = Site(tmp_path)
+    running = {"shop": {"release": "/opt/releases/a", "commands": commands}}
+    probes = [{"roles": ["celery_app"], "ownership": {"applications": found}} for found in ({}, running)]
+    site.hosts = {"new": {"__common_probe": probes[0]}, "one": {"__common_probe": probes[1]}}
+
+    code, shown = site.deploy("a", 1, "--limit=new", "--extra-vars=site_keep_release=true")
+
+    assert (code, site.state()) == (0, ("a-", [])), shown
+    assert json.loads((tmp_path / "new/opt/releases/.history.json").read_text())["commands"] == commands
+
+
 def test_incomplete_rollback_names_the_hosts_that_it_has_drained():
     plan = {"resumed": False, "commands_done": False, "direction": "back", "drain": ["new"], "left": {}}
     facts = {"result": {"chosen": dict.fromkeys(("name", "built", "source"), "")}, "rollback_commands": 0, "deploy_commands": 0}
