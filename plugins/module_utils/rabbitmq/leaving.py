@@ -26,7 +26,7 @@ def require_no_messages(rabbit: Rabbit, leaving: Sequence[str], staying: Sequenc
         commands = " and ".join(f"rabbitmqctl forget_cluster_node {node}" for node in leaving)
         raise RabbitError(
             f"{refusal} these queues exist only there and do not respond, so they may hold messages: {escaped_list(unknown, LISTED)}. "
-            "Put its host back into the group rabbitmq, deploy, and let the queues empty. If the host is lost for good, give up these "
+            "Put its host back into the group rabbitmq, deploy, and let the queues empty. If the host is permanently lost, delete these "
             f"queues on a remaining node: {commands}"
         )
     if waiting := [f"{queue} ({count})" for queue, count in counts.items() if count]:

@@ -38,7 +38,7 @@ warnings:
   - that: inventory_hostname != __rabbitmq.present | first or __rabbitmq.differing_lists | length == 0
     text: >-
       The RabbitMQ nodes have different values of {{ __rabbitmq.differing_lists | join(', ') }}. The cluster gets the entries of all nodes,
-      and for a repeated entry that of the first node by name. Set these variables in group_vars.
+      and of a repeated entry, the version on the first node by name. Set these variables in group_vars.
 rules:
   - variable: group rabbitmq
     that: __rabbitmq.nodes | length >= rabbitmq_minimum_nodes
