@@ -20,7 +20,7 @@ from support import REPOSITORY
 pytestmark = pytest.mark.needs("root")
 
 #: Logs the application's commands. The command `fail` fails, and so does the test task on a host that has the file `broken`.
-#: The comparison prints the file `verdict`, if the host has it, and that of a restored release the file `restored`.
+#: The comparison prints the file `verdict`, if the host has it. For a restored release, it prints the file `restored`.
 #: With the file `untestable`, the test task cannot be run. The file `tested` lists the hosts in the order of their tests.
 CELERY_EXEC = """#!/bin/sh
 shift 2
