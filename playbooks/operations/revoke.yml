@@ -4,16 +4,8 @@
 #   -e revoke_terminate=true
 #   -e revoke_application=<name>
 #   -e revoke_format=json
-- name: Read which hosts belong to the deployment
-  import_playbook: ../_identity.yml
-
-- name: Stop a task
-  # Not celery_worker: Ansible skips a play without hosts, and reports success.
-  hosts: ~^celery_platform$:localhost
-  vars_files: "{{ lookup('celery_platform') }}"
-  strategy: linear
-  gather_facts: false
-  vars: {__operation_name: revoke}
-  tasks:
-    - name: Run the operation
-      ansible.builtin.import_tasks: tasks/operate.yml
+- name: Run the operation
+  import_playbook: _on_call.yml
+  vars:
+    __operation_name: revoke
+    __operation_title: Stop a task

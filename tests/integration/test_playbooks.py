@@ -48,10 +48,17 @@ def test_playbooks_are_found_whole_from_another_folder(tmp_path: Path, playbooks
     assert checked.stdout.count("playbook: ") == len(playbooks)
 
 
+def with_titles(names: list[str]) -> list[str]:
+    """Replace the name of the play in _on_call.yml, which is a template, with the titles that the operations give it."""
+    titles = [title for path in OPERATIONS for title in re.findall(r"__operation_title: (.+)", path.read_text())]
+    assert titles
+    return [name for name in names if "__operation_title" not in name] + titles
+
+
 def test_names_of_plays_fit_their_column() -> None:
-    plays = [play for path in PLAYBOOKS for play in yaml.safe_load(path.read_text()) if "hosts" in play]
-    assert len(plays) > 20
-    assert [play["name"] for play in plays if len(play["name"]) > NAME_WIDTH] == []
+    names = [play["name"] for path in PLAYBOOKS for play in yaml.safe_load(path.read_text()) if "hosts" in play]
+    assert len(names) > 20
+    assert [name for name in with_titles(names) if len(name) > NAME_WIDTH] == []
 
 
 def steps_in(steps: list[dict[str, Any]]) -> Iterator[dict[str, Any]]:
@@ -74,7 +81,7 @@ def test_names_of_plays_and_tasks_begin_with_a_verb_of_the_list() -> None:
     ]
     found = [step.get("name", "") for file in files for step in steps_in(yaml.safe_load(file.read_text()))]
     assert len(found) > 400
-    assert [name for name in found if name.partition(" ")[0] not in verbs] == []
+    assert [name for name in with_titles(found) if name.partition(" ")[0] not in verbs] == []
 
 
 def test_tasks_that_are_included_in_a_loop_are_included_for_all_hosts_at_once() -> None:

@@ -48,7 +48,7 @@ def test_playbook_takes_the_declared_lock_and_writes_the_declared_record(operati
     locks = "stack.deploy_lock:" in text or ("preflight.yml" in text and not re.search("__lock_wanted: false|without_hosts: true", text))
 
     assert locks == (operation.lock is Lock.HOSTS or operation.name == "unlock")
-    assert bool(operation.direct) == (f"__operation_name: {operation.name}}}" in text)
+    assert bool(operation.direct) == (operation.name in re.findall(r"__operation_name: ([\w-]+)", text))
     if not operation.direct:
         assert (locks or "stack.audit_record:" in text) == (operation.audit is not Audit.NEVER)
 

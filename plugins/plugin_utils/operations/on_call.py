@@ -9,7 +9,7 @@ To add a command, follow the example of `revoke`:
 3. Build its arguments in `_command`. By default, an option named `queue` or `id` is the target of a change, and a command without a target
    only reads. Of the other options, only `terminate` and `reason` are passed on.
 4. The command runs on a worker host. To use another group, change `prepare` in runtime_command.py.
-5. Copy playbooks/operations/revoke.yml, and set its `__operation_name`.
+5. Copy playbooks/operations/revoke.yml, and set its `__operation_name` and `__operation_title`.
 6. Add cases to tests/unit/test_on_call.py, describe the command in docs/how-to/on-call.md, and run `make docs`.
 
 A command that does not call `celery-platform` needs its own operation module. Name it in the registry's `direct` field, and let its
