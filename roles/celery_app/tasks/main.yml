@@ -28,8 +28,16 @@
     - not celery_app_image
   tags: [celery_app, celery_app_release]
 
-- name: Install the application prerequisites
-  ansible.builtin.import_tasks: install.yml
+- name: Create the application account
+  ansible.builtin.include_role:
+    name: celery_platform.stack.common
+    tasks_from: account.yml
+    rolespec_validate: false
+    apply:
+      tags: [always]
+  vars:
+    common_account: "{{ celery_app_user }}"
+  when: celery_app_user not in __site.complete_accounts
   tags: [celery_app, celery_app_install]
 
 # A check on a bare host ends here: what follows needs the packages and the user.

@@ -16,8 +16,16 @@
   when: "'celery_monitor' not in __common_secrets.unchanged | default([])"
   tags: [celery_monitor, celery_monitor_configure, "{{ __site_covered | default([]) }}"]
 
-- name: Install the monitoring prerequisites
-  ansible.builtin.import_tasks: install.yml
+- name: Create the monitoring account
+  ansible.builtin.include_role:
+    name: celery_platform.stack.common
+    tasks_from: account.yml
+    rolespec_validate: false
+    apply:
+      tags: [always]
+  vars:
+    common_account: "{{ __celery_monitor.account }}"
+  when: __celery_monitor.account not in __site.complete_accounts
   tags: [celery_monitor, celery_monitor_install]
 
 # A check on a bare host ends here: what follows needs the packages and the user.

@@ -10,8 +10,16 @@
   when: __common_packages is not defined or 'dashboards' not in __probe.roles
   tags: [dashboards, dashboards_preflight, dashboards_install, "{{ __site_covered | default([]) }}"]
 
-- name: Install the dashboards
-  ansible.builtin.import_tasks: install.yml
+- name: Install the dashboards and their viewer
+  celery_platform.stack.config_files:
+    files:
+      - path: "{{ dashboards_folder }}"
+        contents: "{{ dict(__dashboards_files | map('basename') | zip(query('ansible.builtin.file', *__dashboards_files, rstrip=false)))
+          | combine(__dashboards_json, {'scrape.js': 'const SCRAPE_SECONDS = ' ~ prometheus_scrape_interval ~ ';\n'}) }}"
+      - {path: "{{ dashboards_folder }}/chart.js", target: /usr/share/javascript/chart.js/chart.min.js}
+  vars:
+    __dashboards_files: "{{ query('ansible.builtin.fileglob', role_path ~ '/files/viewer/*') }}"
+    __dashboards_json: "{{ lookup('celery_platform.stack._dashboards') }}"
   tags: [dashboards, dashboards_install]
 
 - name: Install the dashboards in Grafana
