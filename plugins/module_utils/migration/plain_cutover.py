@@ -19,7 +19,7 @@ from typing import Any
 from uuid import uuid4
 
 from ..host.audit_log import Lease
-from ..host.systemd_units import Systemd, UnitError
+from ..host.systemd_units import Systemd, UnitError, replace_file
 from ..releases import timers
 from ..releases.revisions import linked_units, locked, remove_unit
 from . import plain_control, plain_services
@@ -35,12 +35,7 @@ WATCHDOG_REPLY_TIME = 3600
 
 
 def _write(path: Path, value: Any) -> None:
-    partial = path.with_suffix(".new")
-    with open(os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:
-        json.dump(value, file)
-        file.flush()
-        os.fsync(file.fileno())
-    partial.replace(path)
+    replace_file(str(path), json.dumps(value), 0o600)
 
 
 def _is_held(lease: Path) -> bool:
