@@ -6,13 +6,13 @@ import re
 import socket
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import unquote, urlsplit
 
 from ..formats import plain_layout
-from ..host.text import printable
+from ..host.addresses import is_own
+from ..host.text import escaped_list, printable
 
 #: The argument spec of a broker or a result backend.
 SOURCE = {
@@ -40,8 +40,7 @@ def shown(name: object) -> str:
 
 def listed(names: Iterable[object], most: int = MOST_NAMES) -> str:
     """Return some names for a message."""
-    ordered = sorted(map(shown, names))
-    return ", ".join(ordered[:most]) + (f" and {len(ordered) - most} more" if len(ordered) > most else "")
+    return escaped_list(sorted(map(shown, names)), most)
 
 
 def counted(number: int, noun: str) -> str:
@@ -90,11 +89,7 @@ class Source:
 
     def is_local(self) -> bool:
         """Return whether the server has an address of this host. Raises OSError if its name is unknown."""
-        for address in self.addresses():
-            with suppress(OSError), socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
-                probe.bind((address, 0))
-                return True
-        return False
+        return any(map(is_own, self.addresses()))
 
 
 @dataclass
