@@ -2,9 +2,11 @@
 # The rescue of each step of ../_cutover.yml. Ansible would end the run at a failed play, so the failure is reported after the rollback.
 - name: Read the error
   ansible.builtin.set_fact:
-    __migrate_error: "{{ inventory_hostname }}: {{ ansible_failed_task.name }}: {{ ['msg', 'stdout', 'stderr', 'module_stderr']
+    __migrate_error: "{{ __place }}{{ ['msg', 'stdout', 'stderr', 'module_stderr']
       | select('in', __result) | map('extract', __result) | select | join('\n') | trim | truncate(6000) }}"
   vars:
+    # The outcome of a failed switch already names its hosts.
+    __place: "{{ '' if __celery_app_outcome is defined else inventory_hostname ~ ': ' ~ ansible_failed_task.name ~ ': ' }}"
     __result: "{{ ansible_failed_result if not ansible_failed_task.no_log else {'msg': 'The output is hidden by no_log.'} }}"
   when: ansible_failed_result is defined
 

@@ -251,7 +251,7 @@ def failure(
         old_workers = next(iter(verified.get(plan["host"], {}).get("report", ())), "The old workers could not be tested.")
     else:
         old_workers = "No old worker was running, so none was restarted."
-    causes = "\n".join(filter(None, errors.values())) or "A host became unreachable."
+    causes = "\n".join(dict.fromkeys(filter(None, errors.values()))) or "A host became unreachable."
     lines = [causes, "", "The migration failed, and this run moved no task.", old_workers]
     for host in hosts:
         unknown = f"{host}: no answer. The host restarts its old services when its deploy lock expires."

@@ -141,7 +141,7 @@ def test_failures_leave_celery_multi_or_the_new_workers_running(site: Migration)
     site.ssh(BREAK_TAKEOVER)
     fail_after_stop(site, "redis-server.service is running with the previous configuration")
     site.ssh("rm /run/systemd/system/redis-server.service.d/zz-fault.conf; systemctl daemon-reload")
-    fail_after_stop(site, "two: Start the services.*celery-shop-worker@all")
+    fail_after_stop(site, r"Stop the migration\s+two: celery-shop-worker@all.service failed to start")
 
     # Unlike in the first attempts, the hosts now have a current revision.
     site.edit(celery_app_deploy_commands=["false"])
