@@ -39,6 +39,10 @@ def gated(number):
         time.sleep(0.1)
     note("ended", number)
 
+@app.task(name="notes backend")
+def notes_backend():
+    gated(id(app.backend))
+
 @app.task(name="sleeps")
 def sleeps(seconds):
     note("started", seconds)
@@ -325,6 +329,19 @@ def test_gevent_tasks_reuse_result_connections_and_survive_an_outage(shop, tmp_p
         time.sleep(2)
         with lasting_redis(port, tmp_path):
             wait_for("its result", lambda: app.AsyncResult(task_id).successful(), seconds=60, why=shop.log)
+
+
+@slow
+def test_concurrent_gevent_tasks_do_not_share_a_result_backend(shop):
+    app = shop.producer()
+    with shop.worker("--pool=gevent", "--concurrency=2", *QUIET):
+        # Leaves a backend to reuse.
+        app.send_task("pool").get(timeout=60)
+        for _ in range(2):
+            app.send_task("notes backend")
+        wait_for("both tasks", lambda: len(lines(shop, "started")) == 2, seconds=60)
+        (shop.folder / "gate").touch()
+    assert len(set(lines(shop, "started"))) == 2
 
 
 @slow

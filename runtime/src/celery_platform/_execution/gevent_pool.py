@@ -8,7 +8,6 @@ RabbitMQ's heartbeats appear to be missing. Here kombu's event loop runs in the 
 from __future__ import annotations
 
 import atexit
-import functools
 import math
 import sys
 import threading
@@ -20,7 +19,6 @@ from typing import TYPE_CHECKING, Any
 
 from billiard.einfo import ExceptionInfo
 from celery import Celery, bootsteps, signals
-from celery.backends.redis import RedisBackend
 from celery.events.dispatcher import EventDispatcher
 from celery.worker import WorkController, pidbox, state
 from celery.worker.request import Request
@@ -119,7 +117,6 @@ class _DispatchingPool(extensions.Wrapper):
         self.hub, self.process_task = worker.hub, worker.process_task
         self.waiting: deque[Request] = deque()
         self.killed: set[int] = set()
-        self.backends: list[RedisBackend] = []
         patches.GEVENT_DISPATCH.set(worker, self._receive)
 
     def _receive(self, request: Request) -> None:
@@ -154,7 +151,7 @@ class _DispatchingPool(extensions.Wrapper):
 
         def run(*args: Any, **kwargs: Any) -> Any:
             try:
-                return self._with_backend(functools.partial(target, *args, **kwargs))
+                return target(*args, **kwargs)
             except Exception:
                 # An error outside the task's body, which the pool would only print. The message would occupy a slot for ever.
                 errors.append(ExceptionInfo())
@@ -171,19 +168,6 @@ class _DispatchingPool(extensions.Wrapper):
         _deadlines[id(greenlet)] = time.monotonic() + (options.get("timeout") or self.timeout or math.inf)
         greenlet.rawlink(self._on_exit)
         return greenlet
-
-    def _with_backend(self, run: Callable[[], Any]) -> Any:
-        """Run a task with a previous task's Redis result backend. Celery would create a backend and a connection for each greenlet."""
-        local = self.app._local
-        if self.backends:
-            local.backend = self.backends.pop()
-        result = run()
-        backend = getattr(local, "backend", None)
-        # A backend that has subscribed to results has unread messages, and possibly a greenlet that reads them.
-        if isinstance(backend, RedisBackend) and backend.result_consumer._pubsub is None:
-            del local.backend
-            self.backends.append(backend)
-        return result
 
     def _wait_for_acknowledgement(self) -> None:
         """Wait until the event loop has sent an early acknowledgement, because a task that never yields would delay it."""
