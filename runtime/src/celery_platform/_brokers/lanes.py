@@ -9,7 +9,7 @@ import math
 import re
 from collections.abc import Mapping, Sequence
 from datetime import datetime
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple
 
 from celery_platform._core.messages import MALFORMED_ERRORS
 from celery_platform.settings.values import _KeyedLimit
@@ -67,16 +67,22 @@ class Lifetime(NamedTuple):
             return cls(str(headers.get("id")))
 
 
-class Lanes(Protocol):
-    """A worker's access to the lanes. Methods raise the errors of kombu and its drivers."""
+class Lanes:
+    """A worker's access to the lanes. Methods raise the errors of kombu and its drivers.
 
-    #: The lanes that had tasks when they were last seen, each with the `Position.since` of its first task, or an earlier time.
-    occupied: dict[Lane, float]
+    This class suits a broker without storage (memory://), whose lanes stay empty because tasks wait in the worker.
+    """
+
     #: The store through which `hold` publishes, for `windowed`.
     store: Any = None
 
+    def __init__(self) -> None:
+        #: The lanes that had tasks when they were last seen, each with the `Position.since` of its first task, or an earlier time.
+        self.occupied: dict[Lane, float] = {}
+
     def key(self, task: str) -> str:
         """Return the key of a task name's lanes."""
+        return task
 
     def refresh(self, queues: Sequence[str]) -> None:
         """Update `occupied` with the changes of other clients."""
@@ -91,6 +97,7 @@ class Lanes(Protocol):
 
     def hold(self, message: Any, queue: str, task: str, since: float) -> None:
         """Put a message that has waited since the Unix time `since` into its lane. The caller acknowledges it."""
+        raise TypeError("This broker cannot hold tasks")
 
     def peek(self, lane: Lane) -> Lifetime:
         """Describe the first task of an occupied lane, if the broker can show it."""
@@ -101,25 +108,3 @@ class Lanes(Protocol):
 
     def close(self) -> None:
         """Close any connection of this object."""
-        return
-
-
-class NoLanes(Lanes):
-    """The lanes of a broker without storage (memory://), which stay empty because tasks wait in the worker."""
-
-    def __init__(self) -> None:
-        self.occupied = {}
-
-    def key(self, task: str) -> str:
-        """See Lanes."""
-        return task
-
-    def refresh(self, queues: Sequence[str]) -> None:
-        """See Lanes."""
-
-    def hold(self, message: Any, queue: str, task: str, since: float) -> None:
-        """Raise TypeError."""
-        raise TypeError("This broker cannot hold tasks")
-
-    def take(self, lane: Lane) -> None:
-        """See Lanes."""

@@ -72,6 +72,7 @@ class RabbitLanes(Lanes):
     key = staticmethod(held.key_of)
 
     def __init__(self, app: Celery, channel: Any, intervals: Mapping[str, float]) -> None:
+        super().__init__()
         self._app, self._deliveries, self._intervals, self.store = app, channel, intervals, RabbitStore(app)
         self._version = str(channel and channel.connection.server_properties.get("version"))
         self._connection: Any = None
@@ -82,7 +83,6 @@ class RabbitLanes(Lanes):
         self._unread: deque[Lane] = deque()
         self._lengths: Counter[Lane] = Counter()
         self._ranks: dict[Lane, float] = {}
-        self.occupied: dict[Lane, float] = {}
         #: The queues that have had held tasks.
         self.used: set[str] = set()
 

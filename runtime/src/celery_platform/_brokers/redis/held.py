@@ -70,9 +70,9 @@ class RedisLanes(Lanes):
     """See Lanes. `channel` is the channel of the task consumer, on either transport."""
 
     def __init__(self, channel: Any) -> None:
+        super().__init__()
         self._channel = channel
         channel.skips_held = True
-        self.occupied: dict[Lane, float] = {}
         self._heads: dict[Lane, tuple[float, Lifetime]] = {}
 
     def key(self, task: str) -> str:
