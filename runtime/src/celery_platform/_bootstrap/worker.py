@@ -98,7 +98,7 @@ def _install_execution(app: Celery, settings: Settings) -> None:
     keepalive.install(app, settings)
     prefork.install(app, settings)
     subprocesses.install(app, settings)
-    dispatched.install(app, settings)
+    dispatched.keep_running_tasks()
     discarding.install(app, settings)
     shared_memory.install(app, settings)
     timers.install(app, settings)

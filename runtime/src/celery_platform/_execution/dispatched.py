@@ -6,28 +6,21 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
-from celery import Celery
 from celery.concurrency import asynpool
 
 from celery_platform._compat import extensions
 from celery_platform._core import patching
-from celery_platform.settings import Settings
 
 #: Seconds in which a stopping worker checks all its processes for results.
 ROUND = 0.5
 
 
-def install(app: Celery, settings: Settings) -> None:
+def keep_running_tasks() -> None:
     """Add `KeepDispatched` to the prefork pools of this process.
 
     Raises:
         UnsupportedVersion: if Celery lacks a method that is overridden here.
     """
-    keep_running_tasks()
-
-
-def keep_running_tasks() -> None:
-    """Add `KeepDispatched`, without an application."""
     patching.require(asynpool.AsynPool, "flush")
     patching.require(asynpool.ResultHandler, "_flush_outqueue")
     extensions.add("process_pool", KeepDispatched)
