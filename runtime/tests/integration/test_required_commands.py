@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from celery_platform._checks.brokers import BROKER, RESULT_BACKEND
+from celery_platform._brokers.connections import BROKER, RESULT_BACKEND
 from celery_platform._checks.commands import COMMANDS, Beat, check_commands
 from celery_platform.settings import Settings
 from support import REPOSITORY

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable
+from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any, ClassVar
 
 import redis
@@ -24,6 +25,8 @@ from celery_platform.settings import SecretStr, Settings
 
 #: Seconds for which a RabbitMQ node that timed out is tried only after the other nodes.
 UNRESPONSIVE_PERIOD = 60
+#: The names of the servers in messages.
+BROKER, RESULT_BACKEND = "broker", "result backend"
 
 
 class Connection(connection.Connection):
@@ -111,20 +114,22 @@ def state_client(settings: Settings, url: str, password: SecretStr | None, timeo
     return client
 
 
-def redis_clusters(settings: Settings, on_error: Callable[[str, Exception], None] | None = None) -> list[str]:
+def redis_servers(settings: Settings) -> Iterator[tuple[str, str, SecretStr | None]]:
+    """Yield the name, the URL and the password of each server that is Redis, with or without Sentinel."""
+    if settings.uses_redis_broker:
+        yield BROKER, settings.broker_url, settings.broker_password
+    if settings.result_backend and settings.result_backend.startswith(("redis://", "rediss://", "sentinel://")):
+        yield RESULT_BACKEND, settings.result_backend, settings.result_backend_password
+
+
+def redis_clusters(settings: Settings) -> list[str]:
     """Return the names of the servers (broker, result backend) that are a Redis Cluster, where Celery's multi-key commands fail.
 
-    A server that is unreachable or refuses INFO, as some providers do, is left out. `on_error` receives its name and the error.
+    A server that is unreachable or refuses INFO, as some providers do, is left out.
     """
     found = []
-    servers = {"broker": (settings.broker_url, settings.broker_password)}
-    servers["result backend"] = (settings.result_backend or "", settings.result_backend_password)
-    for name, (url, password) in servers.items():
-        if url.startswith(("redis://", "rediss://")):
-            try:
-                with redis_client(settings, url, password, CONNECT_TIMEOUT) as client:
-                    found += [name] if client.info("cluster").get("cluster_enabled") else []
-            except (redis.RedisError, OSError) as error:
-                if on_error:
-                    on_error(name, error)
+    for name, url, password in redis_servers(settings):
+        if not url.startswith("sentinel"):
+            with suppress(redis.RedisError, OSError), redis_client(settings, url, password, CONNECT_TIMEOUT) as client:
+                found += [name] if client.info("cluster").get("cluster_enabled") else []
     return found

@@ -13,11 +13,11 @@ from celery import Celery
 from kombu.exceptions import KombuError, OperationalError
 
 from celery_platform._brokers import connections, options
+from celery_platform._brokers.connections import BROKER
 from celery_platform._brokers.rabbitmq import channel
 from celery_platform._execution.time_limits import Limits
 from celery_platform.settings import SecretStr, Settings
 
-BROKER, RESULT_BACKEND = "broker", "result backend"
 #: The Lua scripts and the dead letter store use ZRANGE BYSCORE, and kombu 5.7 uses ZADD GT.
 OLDEST_REDIS = (6, 2)
 #: RabbitMQ's default consumer timeout in seconds. AMQP does not reveal a server's actual value.
@@ -36,18 +36,13 @@ class Finding(NamedTuple):
 
 def check_redis(settings: Settings) -> Iterator[Finding]:
     """Check the mode, version and eviction policy of each Redis in the settings. Behind Sentinel, this checks the current master."""
-    servers = {
-        BROKER: (settings.broker_url, settings.broker_password),
-        RESULT_BACKEND: (settings.result_backend or "", settings.result_backend_password),
-    }
-    for name, (url, password) in servers.items():
-        if url.startswith(("redis://", "rediss://", "sentinel://")):
-            try:
-                info = _read_info(settings, url, password)
-            except (redis.RedisError, OSError) as error:
-                yield Finding("unchecked", name, f"whether the {name} is a Redis Cluster, is too old or evicts keys ({error})")
-            else:
-                yield from check_redis_info(name, info)
+    for name, url, password in connections.redis_servers(settings):
+        try:
+            info = _read_info(settings, url, password)
+        except (redis.RedisError, OSError) as error:
+            yield Finding("unchecked", name, f"whether the {name} is a Redis Cluster, is too old or evicts keys ({error})")
+        else:
+            yield from check_redis_info(name, info)
 
 
 def _read_info(settings: Settings, url: str, password: SecretStr | None) -> dict[str, Any]:

@@ -8,7 +8,8 @@ from typing import Any, NamedTuple
 import redis
 
 from celery_platform._brokers import connections, options
-from celery_platform._checks.brokers import BROKER, RESULT_BACKEND, Finding
+from celery_platform._brokers.connections import BROKER
+from celery_platform._checks.brokers import Finding
 from celery_platform._core import layout
 from celery_platform._core.urls import parse_nodes
 from celery_platform.settings import Settings
@@ -60,10 +61,8 @@ class Beat(NamedTuple):
 
 def check_commands(settings: Settings, servers: Collection[str], beat: Beat) -> Iterator[Finding]:
     """Yield a finding for each command that one of `servers` (BROKER, RESULT_BACKEND) refuses. Other servers than Redis are skipped."""
-    logins = {BROKER: (settings.broker_url, settings.broker_password)}
-    logins[RESULT_BACKEND] = (settings.result_backend or "", settings.result_backend_password)
-    for server, (url, password) in logins.items():
-        if server not in servers or not url.startswith(("redis://", "rediss://", "sentinel://")):
+    for server, url, password in connections.redis_servers(settings):
+        if server not in servers:
             continue
         # A user may be limited to Celery's own keys and channels.
         names = dict.fromkeys(("KEY", "CHANNEL"), f"{settings.key_prefix}{layout.TASK_RESULT}check")
