@@ -10,13 +10,13 @@ from typing import Any
 from celery import Celery
 
 from celery_platform._beat.report_store import store_for
-from celery_platform._brokers.redis.message import summarize
 from celery_platform._brokers.redis.set_aside import SetAsideStore
 from celery_platform._brokers.stats import RedisPoller
 from celery_platform._core.masking import masker
 from celery_platform._core.run_records import Tallies
 from celery_platform._observability import run_summary
 from celery_platform._observability.regressions import Trial, failing_tasks, repaired_tasks
+from celery_platform._operations.totals import longest_waits
 from celery_platform.settings import Settings
 
 #: Seconds within which a running beat renews its report.
@@ -74,13 +74,7 @@ def _waits(_: Celery, settings: Settings) -> dict[str, Any]:
     poller = RedisPoller(settings)
     with poller.client as client:
         snapshot, now = poller.poll(), time.time()
-        oldest = {
-            name: now - min(now, snapshot.next_scheduled.get(name) or now, snapshot.held_since.get(name, now)) for name in poller.names
-        }
-        for (queue, step), key in poller.lists.items():
-            if snapshot.lengths.get((queue, str(step))):
-                for message in client.lrange(poller.prefix + key, -1, -1):
-                    oldest[queue] = max(oldest[queue], summarize(message).age(now) or 0)
+        oldest = dict.fromkeys(poller.names, 0.0) | longest_waits(poller, snapshot)
         groups = SetAsideStore(client, poller.prefix).groups()
     return {
         "oldest": oldest,

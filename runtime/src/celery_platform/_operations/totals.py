@@ -45,7 +45,7 @@ def read_totals(app: Celery, settings: Settings) -> tuple[list[QueueTotals], int
         poller.list_lanes = partial(held.list_lanes, index=lanes, verify=False)
     with closing(poller):
         found = poller.poll()
-        ages = _ages(poller, found) if isinstance(poller, stats.RedisPoller) else {}
+        ages = {queue: int(age) for queue, age in longest_waits(poller, found).items()} if isinstance(poller, stats.RedisPoller) else {}
     if found.errors:
         raise OperationalError("; ".join(f"Cannot read the queue {name}: {error}" for name, error in found.errors.items()))
     with closing(pause_store(app, settings)) as store:
@@ -60,7 +60,7 @@ def read_totals(app: Celery, settings: Settings) -> tuple[list[QueueTotals], int
     return [*map(totals, names)], None if found.letters_in_use else found.dead_letters
 
 
-def _ages(poller: stats.RedisPoller, found: stats.BrokerStats) -> dict[str, int]:
+def longest_waits(poller: stats.RedisPoller, found: stats.BrokerStats) -> dict[str, float]:
     """Return the longest known wait of each queue in seconds, from the first task of each list and from the due and held tasks."""
     with poller.client.pipeline(transaction=False) as pipe:
         for key in poller.lists.values():
@@ -69,4 +69,4 @@ def _ages(poller: stats.RedisPoller, found: stats.BrokerStats) -> dict[str, int]
     ages = [(queue, summarize(head[0]).age(now)) for (queue, _), head in zip(poller.lists, heads, strict=True) if head]
     # `scheduled run-now` sets the due time to 0.
     ages += [(queue, now - since) for queue, since in (*found.next_scheduled.items(), *found.held_since.items()) if since]
-    return dict(sorted((queue, int(age)) for queue, age in ages if age is not None and 0 <= age < math.inf))
+    return dict(sorted((queue, age) for queue, age in ages if age is not None and 0 <= age < math.inf))
