@@ -5,9 +5,8 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import Future
-from typing import Any
 
 from prometheus_client.metrics_core import GaugeMetricFamily, Metric
 
@@ -60,53 +59,49 @@ class Collector:
         """Yield the gauges. The counters and histograms are updated by `EventMetrics`."""
         started = time.monotonic()
         snapshot = self.poll_broker()
-        yield _gauge("celery_broker_up", "Whether the broker is reachable (1) or not (0).", [], [((), snapshot is not None)])
+        yield GaugeMetricFamily("celery_broker_up", "Whether the broker is reachable (1) or not (0).", snapshot is not None)
         if snapshot:
-            yield _gauge("celery_queue_length", "Number of messages waiting in the queue.", ["queue", "priority"], snapshot.lengths.items())
+            lengths = GaugeMetricFamily("celery_queue_length", "Number of messages waiting in the queue.", labels=["queue", "priority"])
+            for labels, length in snapshot.lengths.items():
+                lengths.add_metric(labels, length)
+            yield lengths
             text = "Number of waiting tasks that a rate limit, a circuit breaker or a concurrency limit holds."
-            yield _gauge("celery_queue_held", text, ["queue"], _by_name(snapshot.held))
+            yield gauge_by("queue", "celery_queue_held", text, snapshot.held)
             yield self.events.queue_waits.collect(snapshot)
-            yield _gauge("celery_queue_consumers", "Number of consumers of the queue.", ["queue"], _by_name(snapshot.consumers))
+            yield gauge_by("queue", "celery_queue_consumers", "Number of consumers of the queue.", snapshot.consumers)
             text = "On Redis, unacknowledged messages across all queues (empty queue label). On RabbitMQ, running tasks per queue."
             unacknowledged = self.events.still_running() if snapshot.unacknowledged is None else {"": snapshot.unacknowledged}
-            yield _gauge("celery_unacknowledged", text, ["queue"], _by_name(unacknowledged))
+            yield gauge_by("queue", "celery_unacknowledged", text, unacknowledged)
             lease_overdue = time.time() - snapshot.first_lease if snapshot.first_lease else 0
             text = "Seconds since the oldest lease expired without its tasks being requeued."
-            yield _gauge("celery_ended_lease_seconds", text, [], [((), max(0, lease_overdue))])
+            yield GaugeMetricFamily("celery_ended_lease_seconds", text, max(0, lease_overdue))
             text = "Seconds since the oldest running task started, or since the oldest lease expired if that is longer."
-            yield _gauge("celery_oldest_unacknowledged_seconds", text, [], [((), max(0, lease_overdue, self.events.longest_running()))])
-            yield _gauge("celery_scheduled", "Number of scheduled tasks that are not yet due.", ["queue"], _by_name(snapshot.scheduled))
+            yield GaugeMetricFamily("celery_oldest_unacknowledged_seconds", text, max(0, lease_overdue, self.events.longest_running()))
+            yield gauge_by("queue", "celery_scheduled", "Number of scheduled tasks that are not yet due.", snapshot.scheduled)
             text = "Unix time at which the next scheduled task is due."
-            yield _gauge("celery_next_scheduled_timestamp_seconds", text, ["queue"], _by_name(snapshot.next_scheduled))
+            yield gauge_by("queue", "celery_next_scheduled_timestamp_seconds", text, snapshot.next_scheduled)
             letters = {} if DEAD_LETTERS in snapshot.errors else {"": snapshot.dead_letters}
-            yield _gauge("celery_dead_letters", "Number of stored dead letters.", ["queue"], _by_name(letters))
+            yield gauge_by("queue", "celery_dead_letters", "Number of stored dead letters.", letters)
         events, workers = self.events, self.events.known_workers()
         up = {name: worker.up for name, worker in workers.items()}
         active = {name: worker.active if worker.up else 0 for name, worker in workers.items()}
-        yield _gauge("celery_worker_up", "Whether the worker is sending heartbeats (1) or not (0).", ["worker"], _by_name(up))
-        yield _gauge("celery_worker_tasks_active", "Number of tasks that the worker is running.", ["worker"], _by_name(active))
+        yield gauge_by("worker", "celery_worker_up", "Whether the worker is sending heartbeats (1) or not (0).", up)
+        yield gauge_by("worker", "celery_worker_tasks_active", "Number of tasks that the worker is running.", active)
         for name, text, times in (
             ("celery_queue_last_start", "Unix time at which a task from the queue last started", events.last_start),
             ("celery_queue_last_success", "Unix time at which a task from the queue last succeeded", events.last_success),
         ):
-            yield _gauge(f"{name}_timestamp_seconds", f"{text}. Initially the exporter's start time.", ["queue"], _by_name(times))
+            yield gauge_by("queue", f"{name}_timestamp_seconds", f"{text}. Initially the exporter's start time.", times)
         text = "Unix time at which the active beat instance last checked its schedule."
-        yield _gauge("celery_beat_last_tick_timestamp_seconds", text, ["beat"], _by_name(events.ticks))
-        yield _gauge(
-            "celery_exporter_last_event_timestamp_seconds",
-            "Unix time of the last event, or of the exporter's start if there was none.",
-            [],
-            [((), events.last)],
-        )
-        yield _gauge("celery_exporter_collect_seconds", "Seconds spent collecting these metrics.", [], [((), time.monotonic() - started)])
+        yield gauge_by("beat", "celery_beat_last_tick_timestamp_seconds", text, events.ticks)
+        text = "Unix time of the last event, or of the exporter's start if there was none."
+        yield GaugeMetricFamily("celery_exporter_last_event_timestamp_seconds", text, events.last)
+        yield GaugeMetricFamily("celery_exporter_collect_seconds", "Seconds spent collecting these metrics.", time.monotonic() - started)
 
 
-def _by_name(values: dict[str, Any]) -> list[tuple[tuple[str], float]]:
-    return [((name,), value) for name, value in values.copy().items()]
-
-
-def _gauge(name: str, text: str, labels: list[str], samples: Iterable[tuple[tuple[str, ...], float]]) -> Metric:
-    metric = GaugeMetricFamily(name, text, labels=labels)
-    for values, value in samples:
-        metric.add_metric(values, value)
+def gauge_by(label: str, name: str, text: str, values: Mapping[str, float]) -> Metric:
+    """Return a gauge with one label, and a sample for each of its values. Another thread may change `values` meanwhile."""
+    metric = GaugeMetricFamily(name, text, labels=[label])
+    for key, value in dict(values).items():
+        metric.add_metric([key], value)
     return metric

@@ -9,9 +9,10 @@ import time
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from prometheus_client.metrics_core import GaugeMetricFamily, Metric
+from prometheus_client.metrics_core import Metric
 
 from celery_platform._core.constants import SLOT_USAGE_EVENT
+from celery_platform._exporter.collector import gauge_by
 from celery_platform._exporter.event_metrics import MAX_LABELS, WORKER_TIMEOUT, label
 
 
@@ -42,10 +43,8 @@ class ConcurrencyCollector:
 
     def collect(self) -> Iterator[Metric]:
         """Yield the gauges."""
-        slots = GaugeMetricFamily("celery_concurrency_slots", "Number of slots of the concurrency limit.", labels=["limit"])
-        used = GaugeMetricFamily("celery_concurrency_slots_used", "Number of tasks that hold a slot of the limit.", labels=["limit"])
-        for limit, usage in self._recent().items():
-            slots.add_metric([limit], usage.slots)
-            used.add_metric([limit], usage.used)
-        yield slots
-        yield used
+        recent = self._recent()
+        slots = {limit: usage.slots for limit, usage in recent.items()}
+        used = {limit: usage.used for limit, usage in recent.items()}
+        yield gauge_by("limit", "celery_concurrency_slots", "Number of slots of the concurrency limit.", slots)
+        yield gauge_by("limit", "celery_concurrency_slots_used", "Number of tasks that hold a slot of the limit.", used)

@@ -6,11 +6,12 @@ import time
 from collections.abc import Container, Iterator
 from typing import Any
 
-from prometheus_client.metrics_core import GaugeMetricFamily, Metric
+from prometheus_client.metrics_core import Metric
 
 from celery_platform._brokers.lanes import Lane
 from celery_platform._brokers.rabbitmq import held
 from celery_platform._core.constants import HELD_LANE_EVENT, LIMITS_STATE_EVENT
+from celery_platform._exporter.collector import gauge_by
 from celery_platform._exporter.event_metrics import MAX_LABELS, WORKER_TIMEOUT, label
 
 
@@ -40,7 +41,4 @@ class LimitsCollector:
     def collect(self) -> Iterator[Metric]:
         """Yield the gauge."""
         text = "Whether the worker applies rate limits and circuit breakers on its own because Redis is unreachable (1) or not (0)."
-        gauge = GaugeMetricFamily("celery_limits_suspended", text, labels=["worker"])
-        for name, (suspended, _) in self._recent().items():
-            gauge.add_metric([name], suspended)
-        yield gauge
+        yield gauge_by("worker", "celery_limits_suspended", text, {name: suspended for name, (suspended, _) in self._recent().items()})

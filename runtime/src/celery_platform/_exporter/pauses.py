@@ -8,11 +8,12 @@ import time
 from collections.abc import Iterator
 
 from celery import Celery
-from prometheus_client.metrics_core import GaugeMetricFamily, Metric
+from prometheus_client.metrics_core import Metric
 
 from celery_platform._brokers.pauses.model import STATS_KEY, read_pauses
 from celery_platform._brokers.pauses.selection import pause_store
 from celery_platform._core.messages import is_number
+from celery_platform._exporter.collector import gauge_by
 from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.exporter")
@@ -24,10 +25,7 @@ REPLY_TIMEOUT, POLL_TIMEOUT = 1, 1.5
 def pause_gauge(times: dict[str, float]) -> Metric:
     """Return the gauge for the Unix time of each queue's pause."""
     text = "Unix time at which the queue was paused. Absent unless the queue is paused."
-    gauge = GaugeMetricFamily("celery_queue_paused_timestamp_seconds", text, labels=["queue"])
-    for queue, since in times.items():
-        gauge.add_metric([queue], since)
-    return gauge
+    return gauge_by("queue", "celery_queue_paused_timestamp_seconds", text, times)
 
 
 class PauseCollector:

@@ -6,10 +6,11 @@ import logging
 from collections import Counter
 from collections.abc import Iterator
 
-from prometheus_client.metrics_core import GaugeMetricFamily, Metric
+from prometheus_client.metrics_core import Metric
 
 from celery_platform._brokers.connections import redis_client
 from celery_platform._brokers.redis.set_aside import SetAsideStore
+from celery_platform._exporter.collector import gauge_by
 from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.exporter")
@@ -44,7 +45,6 @@ class SetAsideCollector:
 
 def gauge(counts: Counter[str]) -> Metric:
     """Return the gauge for the numbers of set-aside tasks by name."""
-    metric = GaugeMetricFamily("celery_set_aside_tasks", "Number of tasks that are set aside. Redis only.", labels=["task"])
-    for task, count in counts.most_common(MAX_NAMES):
-        metric.add_metric([task], count)
-    return metric
+    return gauge_by(
+        "task", "celery_set_aside_tasks", "Number of tasks that are set aside. Redis only.", dict(counts.most_common(MAX_NAMES))
+    )
