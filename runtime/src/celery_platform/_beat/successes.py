@@ -14,7 +14,7 @@ import re
 import socket
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any
 
@@ -26,6 +26,7 @@ from celery.worker.request import Request
 from celery_platform._beat.entries import entry_id
 from celery_platform._beat.report_store import ReportStore, publish_event
 from celery_platform._compat import extensions
+from celery_platform._core.context import assigned
 from celery_platform._observability.periodic_channel import PeriodicAnnouncement
 from celery_platform._observability.periodic_report import MAX_ENTRIES, SUCCESS_EVENT
 
@@ -47,14 +48,9 @@ def enable_marks() -> None:
     signals.before_task_publish.connect(_add_header, weak=False, dispatch_uid=HEADER)
 
 
-@contextlib.contextmanager
-def marked(name: str, sent: float) -> Iterator[None]:
+def marked(name: str, sent: float) -> contextlib.AbstractContextManager[None]:
     """Mark the tasks that the block sends as runs of an entry. The entry's options, which schedulers store, are not changed."""
-    token = _mark.set(f"{entry_id(name)} {sent:.6f}")
-    try:
-        yield
-    finally:
-        _mark.reset(token)
+    return assigned(_mark, f"{entry_id(name)} {sent:.6f}")
 
 
 def _add_header(headers: dict[str, Any], **_: object) -> None:

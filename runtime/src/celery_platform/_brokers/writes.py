@@ -8,7 +8,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 
 import redis
@@ -16,6 +16,7 @@ from amqp.exceptions import AccessRefused, AMQPError
 from kombu.exceptions import OperationalError
 
 from celery_platform._brokers.errors import Blocked, BlockedInTransit, OutcomeUnknown, TooLarge, Unconfirmed, Unreplicated, is_redis_refusal
+from celery_platform._core.context import assigned
 
 #: Seconds that a reply may always take, before and after the deadline. With less, the last attempt would end as unknown even though the
 #: broker answers.
@@ -71,14 +72,9 @@ class Write:
         return self._deadline - time.monotonic()
 
 
-@contextmanager
-def at_most_once() -> Iterator[None]:
+def at_most_once() -> AbstractContextManager[None]:
     """Make each write in the block check for a RabbitMQ alarm before it sends, and never send again after a lost confirmation."""
-    token = _at_most_once.set(True)
-    try:
-        yield
-    finally:
-        _at_most_once.reset(token)
+    return assigned(_at_most_once, True)
 
 
 def check(error: Exception, interval: float = 0) -> None:

@@ -10,8 +10,8 @@ import hmac
 import logging
 import math
 import time
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager, suppress
 from contextvars import ContextVar
 from typing import Any, NamedTuple
 
@@ -27,6 +27,7 @@ from celery_platform._brokers.broadcast import is_broadcast
 from celery_platform._brokers.redis.lua import Script
 from celery_platform._compat import extensions
 from celery_platform._core.constants import BUILT_IN_PREFIXES, SKIPPED, STAMP_HEADER
+from celery_platform._core.context import assigned
 from celery_platform._core.layout import COALESCE_CLOCK, COALESCE_RUNS
 from celery_platform._core.messages import BROKER_HISTORY, MALFORMED_ERRORS, TASK_SCHEMA
 from celery_platform._dead_letters.model import SINCE_HEADER
@@ -54,14 +55,9 @@ MAX_REMEMBERED, MAX_REPORTED = 1000, 100
 _never_skipped = ContextVar("never_skipped", default=False)
 
 
-@contextmanager
-def never_skipped() -> Iterator[None]:
+def never_skipped() -> AbstractContextManager[None]:
     """Make the tasks that the block sends run, even if they are redundant."""
-    token = _never_skipped.set(True)
-    try:
-        yield
-    finally:
-        _never_skipped.reset(token)
+    return assigned(_never_skipped, True)
 
 
 def _sender_needs_run() -> bool:

@@ -7,8 +7,8 @@ success, and django-celery-results protects nothing. The stored state is read ju
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
+from contextlib import AbstractContextManager
 from contextvars import ContextVar
 from datetime import UTC, datetime
 from typing import Any
@@ -16,6 +16,7 @@ from typing import Any
 from celery import Celery, states
 
 from celery_platform._compat import extensions
+from celery_platform._core.context import assigned
 from celery_platform.settings import Settings
 
 #: Seconds by which another host's clock may be ahead. A stored date beyond that is in an unknown time zone, and proves nothing.
@@ -29,14 +30,9 @@ def install(app: Celery, settings: Settings) -> None:
     extensions.add("backend", _OrderedBackend)
 
 
-@contextmanager
-def due_at(moment: float) -> Iterator[None]:
+def due_at(moment: float) -> AbstractContextManager[None]:
     """Treat the states that the block stores as those of an earlier moment, in Unix time."""
-    token = _due.set(moment)
-    try:
-        yield
-    finally:
-        _due.reset(token)
+    return assigned(_due, moment)
 
 
 class _OrderedBackend(extensions.Wrapper):

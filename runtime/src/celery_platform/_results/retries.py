@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import functools
 import sys
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable
+from contextlib import AbstractContextManager, suppress
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
 
@@ -16,6 +16,7 @@ from celery.exceptions import BackendError
 from celery_platform._brokers.errors import is_transient_write_error
 from celery_platform._compat.conf import is_set
 from celery_platform._core import patches
+from celery_platform._core.context import assigned
 from celery_platform.settings import Settings
 
 if TYPE_CHECKING:
@@ -58,14 +59,9 @@ def enable_retries(backend: Backend) -> None:
         vars(backend).update({name: value for name, value in RETRIES.items() if not is_set(backend.app, f"result_backend_{name}")})
 
 
-@contextmanager
-def no_retries() -> Iterator[None]:
+def no_retries() -> AbstractContextManager[None]:
     """Attempt each write of the block only once."""
-    token = _retries_allowed.set(False)
-    try:
-        yield
-    finally:
-        _retries_allowed.reset(token)
+    return assigned(_retries_allowed, False)
 
 
 def _should_retry(backend: Backend, is_safe_to_retry: Callable[[Exception], bool], error: Exception) -> bool:

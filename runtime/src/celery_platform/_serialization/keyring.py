@@ -6,8 +6,7 @@ import base64
 import hashlib
 import os
 import secrets
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -16,6 +15,7 @@ from kombu.utils import json
 
 from celery_platform._compat import extras
 from celery_platform._core import layout
+from celery_platform._core.context import assigned
 from celery_platform.settings import KEY_SIZE, parse_keys
 
 if TYPE_CHECKING:
@@ -42,14 +42,9 @@ def generate_key() -> str:
     return base64.urlsafe_b64encode(secrets.token_bytes(KEY_SIZE)).decode()
 
 
-@contextmanager
-def bound_to(*subject: object) -> Iterator[None]:
+def bound_to(*subject: object) -> AbstractContextManager[None]:
     """Bind all encryption and decryption within the block to a subject."""
-    token = _label.set(hashlib.sha256(json.dumps([str(part) for part in subject]).encode()).digest())
-    try:
-        yield
-    finally:
-        _label.reset(token)
+    return assigned(_label, hashlib.sha256(json.dumps([str(part) for part in subject]).encode()).digest())
 
 
 class Key(NamedTuple):

@@ -20,6 +20,7 @@ from celery._state import get_current_worker_task
 from celery_platform._brokers import broadcast
 from celery_platform._brokers.errors import Blocked as Blocked
 from celery_platform._core.constants import EVENT_EXCHANGE
+from celery_platform._core.context import assigned
 
 logger = logging.getLogger("celery_platform.rabbitmq_transport")
 
@@ -62,11 +63,8 @@ alarm = Alarm()
 @contextmanager
 def no_wait() -> Iterator[None]:
     """Make every publish in the block raise `Blocked` during an alarm."""
-    token = _no_wait.set(True)
-    try:
+    with assigned(_no_wait, True):
         yield
-    finally:
-        _no_wait.reset(token)
 
 
 def is_probe(exchange: str, routing_key: str) -> bool:

@@ -11,8 +11,8 @@ import functools
 import hashlib
 import logging
 import math
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
 from contextvars import ContextVar
 from typing import Any, NamedTuple
 
@@ -22,6 +22,7 @@ from redis import exceptions
 from celery_platform._brokers.errors import is_out_of_memory
 from celery_platform._brokers.redis import lua
 from celery_platform._core import patches
+from celery_platform._core.context import assigned
 
 logger = logging.getLogger("celery_platform.redis_transport")
 
@@ -61,14 +62,9 @@ def grant(pool: object, prefix: str, policy: Policy | None = None) -> None:
     vars(pool)[_GRANT] = _Grant(prefix, policy) if policy else _Grant(prefix)
 
 
-@contextmanager
-def unlimited() -> Iterator[None]:
+def unlimited() -> AbstractContextManager[None]:
     """Skip the policies in this block, whose write takes the place of a message that is then acknowledged."""
-    token = _unlimited.set(True)
-    try:
-        yield
-    finally:
-        _unlimited.reset(token)
+    return assigned(_unlimited, True)
 
 
 def _grant_for(client: Any, command: Command) -> _Grant | None:
