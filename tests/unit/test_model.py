@@ -8,10 +8,11 @@ import sys
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.deployment import Deployment
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.inputs import StaticInputs, UndefinedError
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.inputs import UndefinedError
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.section import as_data
 
 from support import REPOSITORY
+from support.model import StaticInputs
 
 HOSTS = {
     "data": {"ansible_host": "fd00::1"},

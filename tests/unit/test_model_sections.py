@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model import redis_acl
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.deployment import SECTIONS, Deployment
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.inputs import StaticInputs
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.section import as_data
+
+from support.model import StaticInputs
 
 HOSTS = {
     "data": {"ansible_host": "10.0.0.1", "redis_sentinel_port": 26380, "inventory_hostname_short": "Data"},

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 from typing import Any, Protocol, TypeVar
 
 T = TypeVar("T")
@@ -35,28 +35,6 @@ class Inputs(Protocol):
 
     def remember(self, key: str, compute: Callable[[], T]) -> T:
         """Return the result of `compute`, which may be reused for as long as the variables that it read do not change."""
-
-
-@dataclass(frozen=True)
-class StaticInputs:
-    """Inputs from plain mappings."""
-
-    variables: Mapping[str, Any]
-    hosts: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
-
-    def read(self, path: tuple[str, ...], host: str | None = None) -> Any:
-        value: Any = self.variables if host is None else self.hosts[host]
-        for key in path:
-            if not isinstance(value, Mapping) or key not in value:
-                raise UndefinedError(f"{'.'.join(path)!r} is undefined")
-            value = value[key]
-        return value
-
-    def is_set(self, name: str, host: str) -> bool:
-        return name in self.hosts[host]
-
-    def remember(self, key: str, compute: Callable[[], T]) -> T:
-        return compute()
 
 
 @dataclass(frozen=True)
