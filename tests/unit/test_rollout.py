@@ -5,7 +5,6 @@ import itertools
 import pytest
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.play_hosts import _switch_order
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import rollout
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.rollout import Host, Result
 
 NAMES = ["host1", "host2", "host3"]
 OLD, NEW = "old-py3.13", "new-py3.13"
@@ -132,9 +131,3 @@ def test_rejection_restores_no_host_of_another_application():
     results = {"facts": {}, "checked": run.checked, "activated": run.activated, "finished": {}}
     plan = rollout.plan({}, applications={"shop": NAMES[:2], "blog": NAMES[2:]}, **results)
     assert [item["host"] for item in plan["restore"]] == ["host1"]
-
-
-@pytest.mark.parametrize(("result", "messages", "status"), [(Result.SWITCHED, (), 4), (Result.REJECTED, (BROKEN,), 2)])
-def test_rejection_outranks_an_unreachable_host_in_the_exit_status(result, messages, status):
-    hosts = [Host("one", Result.UNREACHABLE), Host("two", result, messages=messages)]
-    assert rollout.decide("shop", hosts).exit_status == status

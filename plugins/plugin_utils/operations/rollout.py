@@ -10,8 +10,6 @@ from typing import Any
 from ...module_utils.releases.release_history import release_id
 from ..commands import command
 
-#: The exit statuses of Ansible.
-SUCCESS, FAILURE, UNREACHABLE = 0, 2, 4
 #: A result of the module `celery_revision` by host.
 Results = Mapping[str, Mapping[str, Any]]
 
@@ -58,11 +56,10 @@ class Host:
 
 @dataclass(frozen=True)
 class Outcome:
-    """The hosts whose switch must be undone, in order, and the end of the run."""
+    """The hosts whose switch must be undone, in order, and the message that ends the run."""
 
     restore: list[str]
     message: str
-    exit_status: int
 
 
 def decide(application: str, hosts: Sequence[Host]) -> Outcome:
@@ -77,9 +74,7 @@ def decide(application: str, hosts: Sequence[Host]) -> Outcome:
     ]
     # The first host may have to judge the restored release. New hosts stop only when it has not objected.
     restore = [host.name for host in sorted(undone, key=lambda host: (not host.runs_workers, host.is_new, host.name))]
-    has_failed = any(host.messages for host in hosts)
-    status = FAILURE if has_failed else UNREACHABLE if Result.UNREACHABLE in results else SUCCESS
-    return Outcome(restore, "\n".join([*_failures(hosts), *_consequences(application, hosts, rejected)]), status)
+    return Outcome(restore, "\n".join([*_failures(hosts), *_consequences(application, hosts, rejected)]))
 
 
 def _is_stray(host: Host, hosts: Sequence[Host]) -> bool:
