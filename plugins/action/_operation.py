@@ -10,7 +10,6 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils import opera
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.given import options_of
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.options import RefusedError
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.registry import OPERATIONS
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import run_record
 
 
 def _by_host(name: str, variables: dict[str, Any]) -> dict[str, Any]:
@@ -34,9 +33,8 @@ class ActionModule(ActionBase):
                 return result | {"options": options}
             module, _, name = arguments["call"].partition(".")
             function = getattr(importlib.import_module(f"{operations.__name__}.{module}"), name)
-            operator = {"user": run_record.user(variables)} if "user" in (function.__kwdefaults__ or {}) else {}
             by_host = {keyword: _by_host(variable, variables) for keyword, variable in arguments.get("by_host", {}).items()}
-            answer = dict(function(options, **arguments.get("facts", {}), **by_host, **operator))
+            answer = dict(function(options, **arguments.get("facts", {}), **by_host))
             for warning in answer.pop("warnings", ()):
                 self._display.warning(warning)
             return result | {"options": options} | answer

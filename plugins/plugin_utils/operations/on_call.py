@@ -183,21 +183,13 @@ def usable_hosts(candidates: Mapping[str, Sequence[str]], probes: Mapping[str, R
     return {"applications": chosen, "problems": problems}
 
 
-def choose_hosts(_: Mapping[str, Any], *, candidates: Mapping[str, Sequence[str]], probes: Mapping[str, Result]) -> dict[str, Any]:
-    """Return the `applications` by the host that runs their command. Each application must have one."""
-    found = usable_hosts(candidates, probes)
-    if found["problems"]:
-        raise RefusedError("\n".join(found["problems"]))
-    return found
-
-
 def changed(result: Result) -> bool:
     """Return whether a command that can change something has done so, or would do so without --dry-run."""
     found = document(result)
     return bool(found.get("changed", True)) if isinstance(found, dict) else False
 
 
-def report(_: Mapping[str, Any], *, results: Mapping[str, Result], plan: Mapping[str, Any]) -> dict[str, Any]:
+def report(results: Mapping[str, Result], plan: Mapping[str, Any]) -> dict[str, Any]:
     """Return the `output` for the operator, the `problems`, and whether anything was `changed`, from each application's result."""
     documents, texts, problems = {}, [], []
     for application, result in results.items():

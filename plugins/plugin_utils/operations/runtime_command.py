@@ -10,6 +10,7 @@ from ..model.section import as_data
 from ..run import run_record
 from . import on_call
 from .fleet import Call, Fleet, Host, Report, Result, error_of
+from .options import RefusedError
 
 #: The start of the error of `celery-platform` for a write that may still take effect.
 OUTCOME_UNKNOWN = "Error: The outcome is unknown"
@@ -39,7 +40,10 @@ def prepare(fleet: Fleet, options: Mapping[str, Any]) -> tuple[dict[str, Any], d
     candidates = [host for hosts in plan["candidates"].values() for host in hosts if host in fleet.hosts]
     # This also fails on a new host that does not have the application yet.
     probes = fleet.call(candidates, lambda host: Call("run", {"argv": in_application(host, "true")}))
-    return plan, on_call.choose_hosts(options, candidates=plan["candidates"], probes=probes)["applications"]
+    found = on_call.usable_hosts(plan["candidates"], probes)
+    if found["problems"]:
+        raise RefusedError("\n".join(found["problems"]))
+    return plan, found["applications"]
 
 
 def command(fleet: Fleet, host: Host, plan: Mapping[str, Any], *program: str) -> Call:
@@ -63,6 +67,6 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
     """Run the `celery-platform` command once for each application. Only the format `json` yields data."""
     plan, applications = prepare(fleet, options)
     results = fleet.call(applications, lambda host: command(fleet, host, plan, "celery-platform"))
-    report = on_call.report(options, results={applications[host]: result for host, result in results.items()}, plan=plan)
+    report = on_call.report({applications[host]: result for host, result in results.items()}, plan)
     data = json.loads(report["output"] or "{}") if plan["json"] else None
     return Report(data, report["output"], report["problems"], unrecorded(results), report["changed"])

@@ -41,7 +41,7 @@ def report(
     options: Mapping[str, Any], *, results: Mapping[str, on_call.Result], plan: Mapping[str, Any], journals: Mapping[str, Any]
 ) -> Report:
     """Return the report from each application's result and each host's journal."""
-    problems = on_call.report(options, results=results, plan={**plan, "json": True})["problems"]
+    problems = on_call.report(results, {**plan, "json": True})["problems"]
     answers = {name: found for name, result in results.items() if isinstance(found := on_call.document(result), dict)}
     # Only one application has the task, and the others would report it as unknown.
     answers = {name: found for name, found in answers.items() if found["state"] not in NOT_FOUND} or answers

@@ -1,4 +1,4 @@
-"""The released filters around operations/on_call.py. The playbooks call that module through the action `_operation`."""
+"""The released filters around operations/on_call.py."""
 
 from __future__ import annotations
 
@@ -24,13 +24,9 @@ def on_call_plan(request: Mapping[str, Any], applications: Sequence[Mapping[str,
         return {"problem": str(error)}
 
 
-def on_call_report(results: Mapping[str, on_call.Result], plan: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the `output` for the operator and the `problems`, from the command's result for each application."""
-    return on_call.report({}, results=results, plan=plan)
-
-
 on_call_changed = on_call.changed
 on_call_hosts = on_call.usable_hosts
+on_call_report = on_call.report
 # Released names.
 InvalidRequestError = RefusedError
 Result = on_call.Result
