@@ -14,7 +14,6 @@ class ActionModule(ActionBase):
     """plugins/modules/_check_lab.py documents the options."""
 
     _requires_connection = False
-    TRANSFERS_FILES = False
 
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
         """Check all hosts of the inventory."""

@@ -31,9 +31,6 @@ TRACES = (
 class ActionModule(AgentAction):
     """plugins/modules/_deployment.py documents the options."""
 
-    TRANSFERS_FILES = False
-    _supports_check_mode = True
-
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
         """Run one step."""
         result: dict[str, Any] = super().run(tmp, task_vars) | {"changed": False}

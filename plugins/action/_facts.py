@@ -28,9 +28,6 @@ def _ansible_names(variables: Mapping[str, Any]) -> set[str]:
 class ActionModule(ActionBase):
     """plugins/modules/_facts.py documents the options."""
 
-    TRANSFERS_FILES = False
-    _supports_check_mode = True
-
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
         """Return the facts that the roles read."""
         result: dict[str, Any] = super().run(tmp, task_vars) | {"changed": False}

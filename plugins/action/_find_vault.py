@@ -27,7 +27,6 @@ class ActionModule(ActionBase):
     """plugins/modules/_find_vault.py documents the options."""
 
     _requires_connection = False
-    TRANSFERS_FILES = False
 
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
         """Find the vault from the origin of each secret's value, which does not depend on the inventory's layout."""

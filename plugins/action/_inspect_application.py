@@ -30,8 +30,6 @@ class ActionModule(ActionBase):
     """Run `_inspect_application` on the controller."""
 
     _requires_connection = False
-    _supports_check_mode = True
-    TRANSFERS_FILES = False
 
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
         """Inspect an application, and return the proposal or write it into an inventory."""

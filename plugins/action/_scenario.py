@@ -17,7 +17,6 @@ class ActionModule(ActionBase):
     """plugins/modules/_scenario.py documents the options."""
 
     _requires_connection = False
-    TRANSFERS_FILES = False
 
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
         """Check the options of a new scenario, or write the lab's inventory."""

@@ -40,9 +40,6 @@ def texts(value: object) -> list[str]:
 class ActionModule(AgentAction):
     """plugins/modules/_secret_history.py documents the options."""
 
-    TRANSFERS_FILES = False
-    _supports_check_mode = True
-
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
         """Compare the roles' secrets with the host's records, and update the records if the task says so."""
         result: dict[str, Any] = super().run(tmp, task_vars)

@@ -14,9 +14,6 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import l
 class ActionModule(AgentAction):
     """plugins/modules/audit_record.py documents the options."""
 
-    TRANSFERS_FILES = False
-    _supports_check_mode = True
-
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
         """Log the run now, and its outcome when it ends."""
         result: dict[str, Any] = super().run(tmp, task_vars) | {"changed": False}

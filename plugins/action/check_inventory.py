@@ -87,7 +87,6 @@ class ActionModule(ActionBase):
     """
 
     _requires_connection = False
-    TRANSFERS_FILES = False
 
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
         """Fail with one message that lists all that is wrong, by file and line."""

@@ -46,7 +46,6 @@ class ActionModule(ActionBase):
     """Run `check_python` on the controller."""
 
     _requires_connection = False
-    TRANSFERS_FILES = False
 
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
         """Compare the application's required Python with this host's."""

@@ -241,7 +241,6 @@ class ActionModule(ActionBase):
     """
 
     _requires_connection = False
-    TRANSFERS_FILES = False
 
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
         """Judge the settings of this host for one role."""

@@ -58,10 +58,6 @@ def _marked(entry: dict[str, Any], name: str, text: str) -> dict[str, bool]:
 class ActionModule(AgentAction):
     """Run `config_files`."""
 
-    TRANSFERS_FILES = False
-    _supports_check_mode = True
-    _supports_diff = True
-
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
         """Render all files and send them in one module run.
 

@@ -75,7 +75,6 @@ class ActionModule(ActionBase):
     """Arguments: `name` of the new environment, and `source`, the one that it is a copy of."""
 
     _requires_connection = False
-    TRANSFERS_FILES = False
 
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
         """Create inventories/<name>."""

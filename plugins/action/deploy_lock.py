@@ -19,9 +19,6 @@ startup.prepare()
 class ActionModule(AgentAction):
     """plugins/modules/deploy_lock.py documents the options."""
 
-    TRANSFERS_FILES = False
-    _supports_check_mode = True
-
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
         """Take or remove the lock."""
         result: dict[str, Any] = super().run(tmp, task_vars)

@@ -152,7 +152,6 @@ class ActionModule(ActionBase):
     """plugins/modules/generate_secrets.py documents the options."""
 
     _requires_connection = False
-    TRANSFERS_FILES = False
 
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
         """Add the secrets that are missing."""

@@ -42,9 +42,6 @@ class ActionModule(AgentAction):
     reaches a probe.
     """
 
-    TRANSFERS_FILES = False
-    _supports_check_mode = True
-
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
         """Make the probes of all roles."""
         result: dict[str, Any] = super().run(tmp, task_vars)

@@ -84,7 +84,6 @@ class ActionModule(ActionBase):
     """
 
     _requires_connection = False
-    TRANSFERS_FILES = False
 
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
         """Decrypt the backup."""

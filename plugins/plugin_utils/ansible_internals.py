@@ -148,7 +148,7 @@ PLUGIN_INTERFACE = {
     "Action plugins": (
         *("_task", "_connection", "_play_context", "_loader", "_templar", "_shared_loader_obj", "_display", "_execute_module"),
         *("_low_level_execute_command", "_make_tmp_path", "_remove_tmp_path", "_transfer_file", "_transfer_data", "_fixup_perms2"),
-        *("_find_needle", "_supports_check_mode", "_supports_async", "_requires_connection"),
+        *("_find_needle", "_supports_async", "_requires_connection"),
     ),
     "Connection plugins": ("_shell",),
     "The data loader and the variable manager": ("_vault", "_inventory"),
