@@ -20,6 +20,7 @@ from ansible.plugins.action import ActionBase
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.ansible_internals import origin_of
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import command
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories import inventory_layout, vault_files
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.inputs import leaves
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import PLAYBOOKS, shown
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.values.addresses import EXAMPLE
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import PREFIX, aliased, settings_among
@@ -43,14 +44,7 @@ def place_of(value: Any) -> Place | None:
 
 def texts_in(value: Any) -> Iterator[str]:
     """Yield each text in a value, however deep it lies in lists and dicts; none that is encrypted by itself."""
-    if isinstance(value, str):
-        yield value
-    elif isinstance(value, Mapping):
-        for item in value.values():
-            yield from texts_in(item)
-    elif isinstance(value, list | tuple):
-        for item in value:
-            yield from texts_in(item)
+    return (leaf for leaf in leaves(value) if isinstance(leaf, str))
 
 
 def used_variables(values: Mapping[str, Any]) -> dict[str, Any]:

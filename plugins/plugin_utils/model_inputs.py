@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, TypeVar, cast
@@ -17,7 +17,7 @@ from ansible.vars.hostvars import HostVars
 
 from . import model_store
 from .model.deployment import SECTIONS, Deployment
-from .model.inputs import FACTS, UndefinedError
+from .model.inputs import FACTS, UndefinedError, leaves
 from .model.section import attributes
 from .scope import play_id, runs_own_playbooks
 from .variable_names import PREFIX, has_alias
@@ -85,14 +85,6 @@ def _plain(value: Any) -> Any:
     return next((kind(value) for kind in (str, bool, int, float) if isinstance(value, kind)), value)
 
 
-def _leaves(value: Any) -> Iterator[Any]:
-    if isinstance(value, Mapping | list | tuple):
-        for item in value.values() if isinstance(value, Mapping) else value:
-            yield from _leaves(item)
-    else:
-        yield value
-
-
 def _is_template(value: Any) -> bool:
     return isinstance(value, str) and ("{{" in value or "{%" in value)
 
@@ -100,7 +92,7 @@ def _is_template(value: Any) -> bool:
 def _reads_facts(name: str, variables: Mapping[str, Any], seen: set[str]) -> bool:
     """Return whether a variable's templates name a fact, directly or through other variables."""
     seen.add(name)
-    text = " ".join(filter(_is_template, _leaves(variables.get(name))))
+    text = " ".join(filter(_is_template, leaves(variables.get(name))))
     others = (word for word in WORD.findall(text) if word not in seen and word not in PLAIN | EXTERNAL)
     return bool(FACT.search(text)) or any(_reads_facts(other, variables, seen) for other in others)
 
@@ -190,7 +182,7 @@ class TaskInputs:
                 continue
             trace.paths.add(path)
             trace.storable &= path[0] in PLAIN or not UNSTORED.search(path[0])
-            for leaf in () if path[0] in PLAIN else _leaves(self._raw(path)):
+            for leaf in () if path[0] in PLAIN else leaves(self._raw(path)):
                 # Among the other types is text that ansible-vault has encrypted.
                 trace.storable &= leaf is None or leaf is ABSENT or isinstance(leaf, str | int | float)
                 trace.storable &= not (isinstance(leaf, str) and LOGIN.search(leaf))

@@ -13,6 +13,7 @@ from typing import Any
 
 from ansible.errors import AnsibleError
 
+from ..model.inputs import leaves
 from ..paths import shown
 from . import vault_keys
 from .variable_files import EditError, VariableFile
@@ -160,7 +161,7 @@ class ApplicationEnvironment:
         for file in (file for file in self.files.values() if "$ANSIBLE_VAULT" in file.text):
             # It may be a README.
             with suppress(EditError):
-                yield from ((file, ciphertext) for ciphertext in vault_keys.inline_ciphertexts(file.values))
+                yield from ((file, value) for value in leaves(file.values) if isinstance(value, Encrypted))
 
     @cached_property
     def _mentions(self) -> Counter[str]:

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from ansible import constants
 from ansible.parsing.vault import VaultLib, parse_vaulttext_envelope
-
-from .yaml_values import Encrypted
 
 UNLOCK_ADVICE = "Give its password with --ask-vault-pass or --vault-password-file."
 
@@ -36,12 +34,3 @@ def default_key(secrets: Sequence[tuple[str, Any]]) -> Key | None:
     """Return the key for an inventory's first encrypted file: Ansible's `vault_encrypt_identity`, or else the first secret."""
     identity = constants.config.get_config_value("DEFAULT_VAULT_ENCRYPT_IDENTITY")
     return Key(*min(secrets, key=lambda pair: pair[0] != identity)) if secrets else None
-
-
-def inline_ciphertexts(value: Any) -> Iterator[Encrypted]:
-    """Yield the `!vault` values at any depth."""
-    if isinstance(value, Encrypted):
-        yield value
-    elif isinstance(value, dict | list):
-        for item in value.values() if isinstance(value, dict) else value:
-            yield from inline_ciphertexts(item)

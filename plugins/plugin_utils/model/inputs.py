@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Protocol, TypeVar
 
@@ -115,6 +115,15 @@ class Settings:
 def as_list(value: Any) -> list[Any]:
     """Return a value as a list. A string that is not empty stands for a list with one entry."""
     return [value] if value and isinstance(value, str) else list(value)
+
+
+def leaves(value: Any) -> Iterator[Any]:
+    """Yield the values in nested mappings, lists and tuples, or the value itself if it is none of these."""
+    if isinstance(value, Mapping | list | tuple):
+        for item in value.values() if isinstance(value, Mapping) else value:
+            yield from leaves(item)
+    else:
+        yield value
 
 
 def as_number(value: Any) -> int:

@@ -10,6 +10,7 @@ from typing import Any
 from ansible.parsing.vault import EncryptedString
 
 from ...module_utils.host.text import printable
+from ..model.inputs import leaves
 from .options import RefusedError
 
 MASK = "********"
@@ -38,20 +39,12 @@ SHORTEST_PART = 8
 
 def strings(value: Any) -> Iterator[str]:
     """Yield the strings in a value."""
-    if isinstance(value, Mapping | list | tuple):
-        for item in value.values() if isinstance(value, Mapping) else value:
-            yield from strings(item)
-    elif isinstance(value, str) and value:
-        yield value
+    return (leaf for leaf in leaves(value) if isinstance(leaf, str) and leaf)
 
 
 def external(value: Any) -> Iterator[Any]:
     """Yield the parts of an unrendered value that are encrypted or use a lookup, at any depth."""
-    if isinstance(value, Mapping | list | tuple):
-        for item in value.values() if isinstance(value, Mapping) else value:
-            yield from external(item)
-    elif isinstance(value, EncryptedString) or (isinstance(value, str) and LOOKUP.search(value)):
-        yield value
+    return (leaf for leaf in leaves(value) if isinstance(leaf, EncryptedString) or (isinstance(leaf, str) and LOOKUP.search(leaf)))
 
 
 def fallbacks(given: Collection[str]) -> set[str]:
