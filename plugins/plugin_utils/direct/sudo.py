@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import hashlib
 import re
 from enum import StrEnum
@@ -39,14 +38,9 @@ def examine(action: Any, host: str) -> Verdict:
     connection = action._connection
     if not becomes(connection):
         return Verdict.HARMLESS
-    name = f"{_account(connection, host)}.become"
-    run_state.directory().mkdir(exist_ok=True)
     # The inventory names of one machine run their tasks at the same time.
-    with (run_state.directory() / f"{name}.mutex").open("w") as mutex:
-        fcntl.flock(mutex, fcntl.LOCK_EX)
-        if not run_state.is_set(name):
-            run_state.write(name, _ask(action))
-    if (verdict := Verdict(run_state.read(name))) is Verdict.WRONG_PASSWORD:
+    verdict = Verdict(run_state.shared(f"{_account(connection, host)}.become", lambda: _ask(action)))
+    if verdict is Verdict.WRONG_PASSWORD:
         raise AnsibleError(f"Incorrect {connection.become.name} password")
     return verdict
 
