@@ -34,15 +34,10 @@ def _private_paths(inventories: Iterable[str]) -> list[str]:
     return [*inventories, *(os.path.abspath(file) for file in files if file and os.path.isfile(file))]
 
 
-def unchanged(text: str, target: str = "") -> str:
-    """Return the text. The released filter `commands` used to rewrite it for an installed collection."""
-    return text
-
-
 class FilterModule:
     """What Ansible looks for in this file."""
 
     def filters(self) -> dict[str, Callable[..., object]]:
         """Return the filters by name."""
         locations = {"collection_path": collection_path, "output_path": output_path, "project_path": project_path}
-        return {**locations, "_command": commands.command, "_private_paths": _private_paths, "commands": unchanged}
+        return {**locations, "_command": commands.command, "_private_paths": _private_paths, "commands": commands.adapted}

@@ -13,6 +13,7 @@ from typing import Any
 
 from .. import paths
 from ..inventories.password_pipes import serve
+from ..values.containers import compose_settings
 from .installation import Installation
 from .loading import READ_ONLY, SWITCHES, Loaded, examine, execute, run
 from .questions import INIT, Obstacle, listed
@@ -73,9 +74,7 @@ def rehearse(
         problem = "The application's own package cannot be built. Correct that, or put `celery_app_install: false` into main.yml"
         proposal.obstacles.append(Obstacle(f"{problem}:\n{installation.build_error}"))
     _files(proposal, installation, loaded, variables, inputs["build_commands"])
-    for name, value in settings.items():
-        if value is not None:
-            variables[f"CELERY_PLATFORM_{name.upper()}"] = value if isinstance(value, str) else json.dumps(value)
+    variables |= compose_settings(settings)
     options = [option for option in inputs["options"] if option not in ("", "--broker", "--database")]
     status, text = execute(installation, loaded.candidate, variables, "python", "-m", "celery_platform.cli", "check", *options)
     lines = text.splitlines()

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from ..paths import user_directory
-from .inventory_sources import GROUPS, files_of, groups_of, is_dynamic, is_environment, lists_hosts, stem
+from .inventory_sources import GROUPS, directory_of, files_of, groups_of, is_dynamic, is_environment, lists_hosts, stem
 
 #: Names of files and directories that do not tell environments apart.
 GENERIC = ("hosts", "inventory", "inventories", "environments", "envs")
@@ -60,7 +60,7 @@ def from_sources(sources: tuple[Path, ...], origin: Path | None = None) -> Envir
     if origin is None and len(sources) > 1:
         origin = next((file for source in reversed(sources) for file in files_of(source) if lists_hosts(file)), None)
     source = max(reversed(sources), key=lambda source: _relevance(source, origin)) if len(sources) > 1 else sources[0]
-    directory = _directory(source)
+    directory = directory_of(source)
     if directory in sources:
         return Environment(directory, _directory_name(directory), directory, directory)
     used = {path.resolve() for path in sources}
@@ -75,17 +75,13 @@ def _label(name: str) -> str:
     return re.sub(r"[^A-Za-z0-9_.-]", lambda found: f"_{ord(found[0]):x}", name)
 
 
-def _directory(source: Path) -> Path:
-    return source.parent if source.is_file() else source
-
-
 def _relevance(source: Path, origin: Path | None) -> tuple[bool, ...]:
     """Rank a source. The file that first lists a host is weak evidence: it may be a cloud inventory that all environments share."""
     found = [groups_of(file) for file in files_of(source)]
     assigns = [any(groups.get(group) for groups in found) for group in GROUPS]
     lists = origin is not None and origin.is_relative_to(source)
     lists_by_name = lists and origin is not None and not is_dynamic(origin)
-    has_settings = (lists or any(found)) and (_directory(source) / "group_vars").is_dir()
+    has_settings = (lists or any(found)) and (directory_of(source) / "group_vars").is_dir()
     return (assigns[0], lists and any(assigns), lists_by_name, has_settings, lists, *assigns)
 
 

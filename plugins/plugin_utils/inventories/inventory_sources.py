@@ -26,6 +26,11 @@ def files_of(source: Path) -> list[Path]:
     return [path for path in paths if os.path.isfile(path) and not path.name.startswith(".") and not path.name.endswith(_IGNORED)]
 
 
+def directory_of(source: Path) -> Path:
+    """Return a directory itself, or the directory that contains a file."""
+    return source.parent if source.is_file() else source
+
+
 def stem(file: Path) -> str:
     """Return a file's name without the extension of its format. `hosts.staging` keeps its suffix."""
     return file.stem if file.suffix in _FORMATS else file.name

@@ -13,7 +13,7 @@ from ansible.inventory.manager import InventoryManager
 
 from ..ansible_internals import origin_of
 from .inventory_layout import Environment, from_sources
-from .inventory_sources import GROUPS, _groups, files_of, groups_of, is_dynamic
+from .inventory_sources import GROUPS, _groups, directory_of, files_of, groups_of, is_dynamic
 
 VAULT, EXAMPLE = "vault.yml", "vault.yml.example"
 _PARTS = ("group_vars", "host_vars")
@@ -54,7 +54,7 @@ def sharers(vault: Path, environment: Environment, sources: Sequence[Path]) -> l
     found = []
     if directory == environment.directory and entity != environment.name:
         found += [file for file in environment.siblings if entity in ("all", *GROUPS, *dict(_groups(file)))]
-    used = set(map(_directory, sources))
+    used = set(map(directory_of, sources))
     neighbours = [other for other in _neighbours(environment) if other not in used]
     # A source such as `-i common` is probably passed with each environment that has no vault of its own.
     if directory in used and not vault.is_relative_to(environment.directory) and environment.name not in vault.parts:
@@ -69,7 +69,7 @@ def sharers(vault: Path, environment: Environment, sources: Sequence[Path]) -> l
 def target(sources: Sequence[Path], loader: Any) -> Target:
     """Return where an environment's new secrets belong: in a file that all its hosts read, and if possible no other environment."""
     environment = from_sources(tuple(sources))
-    directories = sorted(dict.fromkeys(map(_directory, reversed(sources))), key=lambda one: one != environment.directory)
+    directories = sorted(dict.fromkeys(map(directory_of, reversed(sources))), key=lambda one: one != environment.directory)
     groups, entities, inline = ["all"], None, {}
     # Parsing may query a cloud provider, which the usual layout does not require.
     usual = {file.parent.name for one in directories for file in one.glob(f"group_vars/*/{VAULT}*")} <= {"all"}
@@ -100,10 +100,6 @@ def hidden_by(vault: Path) -> Path | None:
     """Return the file that Ansible would no longer read if a vault's directory were created, such as group_vars/all.yml."""
     directory, entity = _scope(vault)
     return None if not directory or vault.parent.is_dir() else next(_variable_files(directory, [entity]), None)
-
-
-def _directory(source: Path) -> Path:
-    return source.parent if source.is_file() else source
 
 
 def _scope(file: Path) -> tuple[Path | None, str]:
