@@ -39,6 +39,7 @@ class HostChecks(Section):
     """The role host_checks. `status` has no facts, so `expected` must not depend on any."""
 
     account = "celery-checks"
+    files = FILES
     settings_file = SETTINGS
     program = PROGRAM
     state = STATE
@@ -140,10 +141,6 @@ class HostChecks(Section):
         )
 
     # The timer
-
-    @derived
-    def files(self) -> list[str]:
-        return list(FILES)
 
     @derived
     def service(self) -> str:

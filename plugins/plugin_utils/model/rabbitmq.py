@@ -64,6 +64,8 @@ class Rabbitmq(Section):
     adopted_settings = "/etc/rabbitmq/conf.d/zz-celery-platform.conf"
     adopted_plugins = "/etc/rabbitmq/celery-platform.plugins"
     distribution_port = 25672
+    command_ports = COMMAND_PORTS
+    all_series = SERIES
     mark = MARK
 
     # Nodes. They follow from the inventory, so a host that is down is known too.
@@ -164,10 +166,6 @@ class Rabbitmq(Section):
         return (self.listen_addresses or ["127.0.0.1"])[-1] if is_name(self.own_address) else self.own_address
 
     # Ports
-
-    @derived
-    def command_ports(self) -> tuple[int, ...]:
-        return COMMAND_PORTS
 
     @derived
     def ports(self) -> list[Port]:
@@ -403,10 +401,6 @@ class Rabbitmq(Section):
     def leaders_affected(self) -> bool:
         changes = self.settings.items("__rabbitmq_defined", "changes", default=[])
         return self.restarted or not self.complete or any(change.startswith(("add queue ", "remove queue ")) for change in changes)
-
-    @derived
-    def all_series(self) -> tuple[str, ...]:
-        return SERIES
 
     @derived
     def own_series(self) -> str:

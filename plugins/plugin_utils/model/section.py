@@ -54,7 +54,7 @@ class derived(Generic[T]):
 def attributes(kind: type[Section]) -> set[str]:
     """Return the names that a section offers to Jinja: its derived values and its lowercase constants."""
     members = {name: value for base in reversed(kind.__mro__) for name, value in vars(base).items()}
-    return {name for name, value in members.items() if name.islower() and name[0] != "_" and isinstance(value, derived | str | int)}
+    return {name for name, value in members.items() if name.islower() and name[0] != "_" and isinstance(value, derived | str | int | tuple)}
 
 
 def as_data(value: Any) -> Any:
