@@ -169,9 +169,7 @@ class ActionModule(ActionBase):
         wanted = self._read(example, content)
         encrypt: dict[str, Any] | None = None
         if vault.exists():
-            content = vault.read_bytes()
-            if is_encrypted(content):
-                content, encrypt = self._decrypt(library, vault, content)
+            content, encrypt = self._decrypt(library, vault)
         elif library.secrets:
             encrypt = self._secret_for_new_file(library.secrets)
 
@@ -205,9 +203,7 @@ class ActionModule(ActionBase):
         if not vault.is_file():
             raise AnsibleActionFail(f"The vault file {vault} does not exist. Run `{command('secrets')}` to create it.")
         library = VaultLib(self._loader._vault.secrets)
-        content, encrypt = vault.read_bytes(), None
-        if is_encrypted(content):
-            content, encrypt = self._decrypt(library, vault, content)
+        content, encrypt = self._decrypt(library, vault)
         present = self._read(vault, content)
         under_way = bool(present.get(PREVIOUS))
         values: dict[str, Any] = {}
@@ -236,8 +232,11 @@ class ActionModule(ActionBase):
         except ValueError as error:
             raise AnsibleActionFail(f"{path} {error}") from None
 
-    def _decrypt(self, library: VaultLib, path: Path, content: bytes) -> tuple[bytes, dict[str, Any]]:
-        """Return the plain text of an encrypted file, and what encrypts it again as it was."""
+    def _decrypt(self, library: VaultLib, path: Path) -> tuple[bytes, dict[str, Any] | None]:
+        """Return a file's plain text, and the arguments that encrypt it again; None for a file that is not encrypted."""
+        content = path.read_bytes()
+        if not is_encrypted(content):
+            return content, None
         label = parse_vaulttext_envelope(content)[3]
         label = None if label == constants.DEFAULT_VAULT_IDENTITY else label
         named = f"--vault-id {label}@" if label else "--vault-password-file "
@@ -269,8 +268,6 @@ class ActionModule(ActionBase):
         """Return the variables that the files set."""
         found: dict[str, Any] = {}
         for path in files:
-            content = path.read_bytes()
-            if is_encrypted(content):
-                content, _ = self._decrypt(library, path, content)
+            content, _ = self._decrypt(library, path)
             found |= self._read(path, content)
         return found
