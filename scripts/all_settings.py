@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-import setting_places
+from setting_places import links, of_runtime_setting, of_variable
 
 ROOT = Path(__file__).parents[1]
 PAGE = ROOT / "docs/reference/settings.md"
@@ -18,19 +18,15 @@ HEAD = """# Settings reference
 
 Set these variables in your inventory's `group_vars` or `host_vars`. A dotted name is a nested key: `celery_worker_list.queues` is the
 `queues` key of an entry in `celery_worker_list`. If the Default column is empty, see the description or the role's `defaults/main.yml`.
-"Used in" links to at most three of the templates, task files and Python classes that read the setting, or a nested key's variable.
+"Used in" links to at most three of the templates, task files and Python classes that read the setting.
+The links come from a search for its name, so they can be incomplete.
 """
 COLUMNS = "| Variable | Default | Type or values | Description | Used in |\n|---|---|---|---|---|\n"
 VARIABLES = re.compile(r"<!-- BEGIN_ANSIBLE_DOCS -->(.*)<!-- END_ANSIBLE_DOCS -->", re.DOTALL)
-VARIABLE = re.compile(r"(?:### Keys in `(?P<within>\w+)`|\| `(?P<name>\w+)` \| (?P<cells>.*))")
+VARIABLE = re.compile(r"(?:### Keys in `(?P<within>[\w.]+)`|\| `(?P<name>\w+)` \| (?P<cells>.*))")
 #: Between the marks of a table of the runtime package's settings.
 SETTINGS = re.compile(r"<!-- BEGIN SETTINGS -->(.*)<!-- END SETTINGS -->", re.DOTALL)
 ROW = re.compile(r"^\| `(\w+)` \| (.*)", re.MULTILINE)
-
-
-def links(places: list[setting_places.Place]) -> str:
-    """Return the cell "Used in"."""
-    return ", ".join(place.link() for place in places)
 
 
 def role_rows(readme: Path) -> Iterator[str]:
@@ -41,7 +37,7 @@ def role_rows(readme: Path) -> Iterator[str]:
             if match["within"]:
                 within = f"{match['within']}."
             else:
-                places = setting_places.of_variable(readme.parent.name, within.removesuffix(".") or match["name"])
+                places = of_variable(readme.parent.name, within + match["name"])
                 yield f"| `{within}{match['name']}` | {match['cells']} {links(places)} |\n"
 
 
@@ -49,7 +45,7 @@ def runtime_rows() -> Iterator[str]:
     """Yield a table row for each runtime setting that has no role variable."""
     named, own = (dict(ROW.findall(SETTINGS.findall(page.read_text())[0])) for page in (RUNTIME, ROLES / "celery_app/README.md"))
     for name in named.keys() - own.keys():
-        yield f"| `celery_app_settings.{name}` | {named[name]} {links(setting_places.of_runtime_setting(name))} |\n"
+        yield f"| `celery_app_settings.{name}` | {named[name]} {links(of_runtime_setting(name))} |\n"
 
 
 def page() -> str:

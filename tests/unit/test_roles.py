@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib
 import inspect
 import re
 import runpy
@@ -105,7 +106,27 @@ def test_the_runtimes_settings_are_what_make_docs_writes() -> None:
 def test_every_declared_setting_is_read() -> None:
     rows = re.findall(r"(?m)^\| `([\w.]+)` .*\| ([^|]*) \|$", (REPOSITORY / "docs/reference/settings.md").read_text())
     assert [name for name, places in rows if not places] == []
-    assert "celery-platform.conf.j2" in dict(rows)["redis_maxmemory"]
+
+
+@pytest.mark.parametrize(
+    ("role", "name", "file"),
+    [
+        ("redis", "redis_maxmemory", "templates/celery-platform.conf.j2"),
+        ("redis", "redis_allow_lockout", "meta/rules.yml"),
+        ("celery_worker", "celery_worker_list.cpu_weight", "templates/celery-worker.service.j2"),
+        ("celery_worker", "celery_worker_list.environment", "templates/celery-worker.service.j2"),
+        ("celery_app", "celery_app_rabbitmq_password", "model/accounts.py"),
+        ("prometheus", "prometheus_queue_wait_overrides", "rules/celery.yml.j2"),
+        ("celery_worker", "celery_worker_list.unread_key", None),
+        ("redis", "redis_unread_switch", None),
+    ],
+)
+def test_setting_links_to_the_file_where_it_acts(monkeypatch, role, name, file):
+    monkeypatch.syspath_prepend(REPOSITORY / "scripts")
+    places = importlib.import_module("setting_places")
+    links = places.links(places.of_variable(role, name))
+
+    assert f"{file})" in links if file else links == ""
 
 
 def test_the_page_of_all_settings_is_what_make_docs_writes(monkeypatch: pytest.MonkeyPatch) -> None:
