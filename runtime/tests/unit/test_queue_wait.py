@@ -125,6 +125,10 @@ def test_scheduled_task_waits_from_its_due_time(monkeypatch: pytest.MonkeyPatch)
     assert exporter.poll(600, {"0": 1}, next_scheduled={"default": 4999}, due={"default": 1}) == 1
 
 
+def test_task_that_run_now_has_advanced_does_not_wait_since_1970() -> None:
+    assert Exporter().poll(0, {"0": 1}, next_scheduled={"default": 0}, due={"default": 1}) == 0
+
+
 def test_unreadable_queue_has_no_sample_and_keeps_its_history() -> None:
     exporter = Exporter()
     exporter.poll(0, 1)

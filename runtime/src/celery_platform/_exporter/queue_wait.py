@@ -88,8 +88,8 @@ class QueueWaits:
         gauge = GaugeMetricFamily("celery_queue_wait_seconds", text, labels=["queue"])
         with self._lock:
             for queue in dict.fromkeys(queue for queue, _ in stats.lengths):
-                # Redis stores the due times of scheduled tasks, so their wait is exact.
-                overdue = time.time() - min(stats.next_scheduled.get(queue, math.inf), stats.held_since.get(queue, math.inf))
+                # Redis stores the due times of scheduled tasks, so their wait is exact. `scheduled run-now` sets the due time to 0.
+                overdue = time.time() - min(stats.next_scheduled.get(queue) or math.inf, stats.held_since.get(queue, math.inf))
                 lanes = BrokerStats({(held.name_of(lane), ""): length for lane, length in stats.lanes if lane.queue == queue})
                 in_lanes = [self._update(name, lanes) for name, _ in lanes.lengths]
                 gauge.add_metric([queue], max(0, overdue, self._update(queue, stats), *in_lanes))
