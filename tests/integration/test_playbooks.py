@@ -261,3 +261,14 @@ def test_component_playbook_identifies_the_hosts_and_runs_its_stage_of_the_site(
     assert names[: len(identity)] == identity
     assert names[-len(stage) :] == stage
     assert set(stage) < set(plays_of("site.yml"))
+
+
+def test_skipped_import_of_an_on_call_operation_lets_later_plays_run(inventory):
+    skipped = {"import_playbook": str(REPOSITORY / "playbooks/operations/pause.yml"), "when": False}
+    own = {"hosts": "localhost", "gather_facts": False, "tasks": [{"debug": {"msg": "the team's task"}}]}
+    (playbook := inventory.parent / "team.yml").write_text(yaml.safe_dump([skipped, own]))
+
+    done = run([ANSIBLE_PLAYBOOK, "-i", inventory, playbook], REPOSITORY)
+
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "the team's task" in done.stdout

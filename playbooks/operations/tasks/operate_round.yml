@@ -22,7 +22,8 @@
     - name: Run the calls of hosts that --limit excludes
       celery_platform.stack._operate:
         step: ask
-      loop: "{{ __operation.asked | reject('in', ansible_play_hosts_all) }}"
+      # Ansible evaluates the loop even if a condition on the playbook's import has skipped the plan.
+      loop: "{{ __operation.asked | default([]) | reject('in', ansible_play_hosts_all) }}"
       delegate_to: "{{ item }}"
       run_once: true
 
