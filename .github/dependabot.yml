@@ -25,5 +25,5 @@ updates:
       # The runtime package patches these, and names a file of constraints after Celery's version.
       - dependency-name: celery
       - dependency-name: kombu
-      # requirements.txt gives the reason for each of its two pins.
+      # requirements.txt gives the reason for each of its two pins. Update the hosts' pin in runtime/constraints.txt by hand.
       - dependency-name: cryptography

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import runpy
 import shlex
@@ -162,3 +163,14 @@ def test_runbook_commands_are_valid() -> None:
             command = command.get_command(click.Context(command), words.pop(0))
         assert command, text
         command.make_context(text, words)
+
+
+@pytest.mark.parametrize("variable", ["CI_COMMIT_BRANCH", "GITHUB_REF_NAME"])
+def test_ci_script_pushes_the_vault_to_the_branch_of_its_job(tmp_path, variable):
+    (script,) = re.findall(r"(?s)```sh\n(.*?)```", (DOCS / "how-to/ci.md").read_text())
+    subprocess.run("git init -q --bare origin && git clone -q origin job", shell=True, cwd=tmp_path, check=True)
+    (vault := tmp_path / "job/vault.yml").write_text("$ANSIBLE_VAULT;1.1;AES256\n")
+
+    subprocess.run(["sh", "-c", script], env={"PATH": os.environ["PATH"], "VAULT_FILE": str(vault), variable: "develop"}, check=True)
+
+    assert subprocess.check_output(["git", "branch"], cwd=tmp_path / "origin", text=True).split() == ["develop"]
