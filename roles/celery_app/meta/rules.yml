@@ -35,7 +35,7 @@ warnings:
     text: >-
       celery_app_after lists units that are not installed on {{ inventory_hostname }}, and that are ignored there:
       {{ __probe.missing_units | join(', ') }}.
-  - that: check_settings_without_hosts | default(false) or __celery_app.unplaced_companions | length == 0
+  - that: check_settings_without_hosts | default(false) | bool or __celery_app.unplaced_companions | length == 0
     text: >-
       No host of this run has the scheduled companions {{ __celery_app.unplaced_companions | join(', ') }}. If they are new, only a run
       that reaches all hosts of {{ celery_app_name }} installs them.
@@ -48,7 +48,7 @@ warnings:
 rules:
   - variable: "{{ inventory_hostname }}"
     that: >-
-      not __celery_app.keeps_release or check_settings_without_hosts | default(false)
+      not __celery_app.keeps_release or check_settings_without_hosts | default(false) | bool
       or __celery_app.running.release | default('') | dirname == celery_app_home | normpath ~ '/releases'
     problem: runs no release of {{ celery_app_name }} in {{ celery_app_home }} that this run could keep
     file: none, the release is on the host

@@ -103,7 +103,7 @@ rules:
       the directory with the ca.crt and ca.key from the first run. Restore them from Git or a backup. If they are lost, run with -e
       pki_replace=true to create a new CA, then restart the services
   - variable: pki_ca_directory
-    that: not pki_private_ca or check_settings_without_hosts | default(false) or not __pki_finding
+    that: not pki_private_ca or check_settings_without_hosts | default(false) | bool or not __pki_finding
     problem: "{{ __pki_finding.problem }}"
     allowed: "{{ __pki_finding.allowed }}"
   - variable: pki_ca_passphrase
