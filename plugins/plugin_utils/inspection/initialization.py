@@ -155,7 +155,8 @@ class Initialization:
             self._remarks.append("Broker: hosts.yml still has the group rabbitmq. Remove it when no tasks wait there.")
         has_lab_beat = hosts_file.is_lab(hosts) and hosts_file.has_group(hosts, "celery_beat")
         warnings = _schedule_warning(found, inspected[2]) if inspected and has_lab_beat else []
-        verdict = (READY if inspected[2].plain.tasks else NO_TASKS) if inspected else "Review the inventory, and deploy:"
+        lacks_tasks = inspected and not inspected[2].plain.tasks and hosts_file.has_group(hosts, "celery_worker")
+        verdict = NO_TASKS if lacks_tasks else READY if inspected else "Review the inventory, and deploy:"
         return list(self._report(found, warnings, verdict))
 
     def _validate(self) -> None:
