@@ -153,7 +153,7 @@ def test_check_validates_the_pools_of_the_inventory(shop):
 def test_module_that_patches_works_in_check_beat_and_commands(shop):
     shop.write(f"{PATCHES}{SHOP}\napp.conf.beat_schedule = {{'often': {{'task': 'sleeps', 'schedule': 0.5, 'args': (0,)}}}}")
     checked = cli(shop, "check", "--scheduler=")
-    assert checked.stdout.endswith("ok: 6 tasks in shop:app\n")
+    assert checked.stdout.endswith("ok: 7 tasks in shop:app\n")
     celery = ("celery", "--workdir=../site", "-A", "celery_platform.worker:app")
     with (
         shop.worker("--pool=gevent", *QUIET),
