@@ -289,3 +289,12 @@ def test_released_filters_describe_applications() -> None:
     ]
     assert topology.topology_index(["three"], groups, hostvars)["machines"]["billing-one"] == ["one", "billing-one"]
     assert topology.worker_names(["billing-one"], groups, hostvars) == ["celery@default.one"]
+
+
+def test_released_filters_keep_the_order_of_their_hosts():
+    hosts = ["two", "one"]
+    groups, hostvars = {"all": hosts, "celery_worker": hosts}, {host: {"celery_app_name": "shop"} for host in hosts}
+
+    assert topology.machines(["celery_worker"], groups) == hosts
+    assert topology.hosts_of_application(hosts, "shop", hostvars) == hosts
+    assert topology.topology_index(hosts, groups, hostvars)["applications"] == {"shop": hosts}

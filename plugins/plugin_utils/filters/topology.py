@@ -57,13 +57,14 @@ def ports_of_group(group: str, variable: str, default: int, groups: Groups, host
 
 def hosts_of_application(hosts: Iterable[str], application: str, hostvars: Hostvars) -> list[str]:
     """Return the hosts among these whose `celery_app_name` is `application`."""
-    return inventory_of({}, hostvars).by_application(hosts).get(application, [])
+    return [host for host in hosts if application in inventory_of({}, hostvars).by_application([host])]
 
 
 def topology_index(application_hosts: Iterable[str], groups: Groups, hostvars: Hostvars) -> dict[str, dict[str, list[str]]]:
     """Return `hosts_of_application` for each application of these hosts, and `names_of_machine` for each host of the deployment."""
-    inventory = inventory_of(groups, hostvars)
-    return {"applications": inventory.by_application(application_hosts), "machines": inventory.machine_names(inventory.assigned_hosts())}
+    inventory, hosts = inventory_of(groups, hostvars), list(application_hosts)
+    by_application = {name: sorted(own, key=hosts.index) for name, own in inventory.by_application(hosts).items()}
+    return {"applications": by_application, "machines": inventory.machine_names(inventory.assigned_hosts())}
 
 
 def applications(groups: Groups, hostvars: Hostvars, host: str) -> list[dict[str, Any]]:

@@ -135,8 +135,8 @@ class Site(Section):
 
     @derived
     def measured_hosts(self) -> list[str]:
-        """The machines that have exporters."""
-        return self.inventory.machines(self.settings.items("exporters_groups"))
+        """The machines that have exporters, sorted so that the inventory's order changes no file."""
+        return sorted(self.inventory.machines(self.settings.items("exporters_groups")))
 
     @derived
     def internal_addresses(self) -> dict[str, str]:

@@ -40,9 +40,9 @@ class Inventory:
         return sorted(self.members(ALL_GROUPS))
 
     def machines(self, groups: Iterable[str]) -> list[str]:
-        """Return the hosts of several groups, without aliases and sorted."""
+        """Return the hosts of several groups, without aliases."""
         aliases = set(self.group(ALIASES))
-        return sorted(host for host in self.members(groups) if host not in aliases)
+        return [host for host in self.members(groups) if host not in aliases]
 
     def address(self, host: str) -> tuple[str, str]:
         """Return the address and the port that Ansible connects to."""
