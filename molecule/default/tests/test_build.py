@@ -142,7 +142,8 @@ def test_build_gets_root_only_configuration_and_unchanged_text(node: Node) -> No
         built = node.host.ansible("celery_build", arguments, check=False, become=True)
         assert built["changed"], built
         assert {"kit==1.0", "tool==3.0"} <= set(node.host.check_output(f"{release}/venv/bin/pip list --format=freeze").split())
-        assert node.host.check_output(f"cat {release}/venv/lib/*/site-packages/application.pth") == f"{release}/app/${{HOME}} $$ %h"
+        paths = node.host.check_output(f"cat {release}/venv/lib/*/site-packages/application.pth")
+        assert paths.splitlines() == [f"{release}/app/${{HOME}} $$ %h", f"{release}/app"]
         assert node.host.check_output(f"find {release} -maxdepth 1 -name home -o -name tmp") == ""
     finally:
         node.host.check_output(f"rm -rf /opt/celery-configured {private}")
