@@ -4,6 +4,7 @@ import json
 from contextlib import contextmanager
 
 import pytest
+from kombu import Connection
 
 from celery_platform._brokers.rabbitmq import delays
 from celery_platform._operations.queue_status import read_delays
@@ -16,6 +17,7 @@ from support.watchers import monitoring, running, sites
 __all__ = ["monitoring", "shop", "sites"]
 
 WATCHDOG = REPOSITORY / "roles/rabbitmq/templates/forwarding-watchdog.erl.j2"
+OVERDUE = "celery_delay_probe_overdue_seconds"
 FAULTS = {
     "hung workers": "[sys:suspend(Worker) || {_, Worker, _, _} <- supervisor:which_children(rabbit_fifo_dlx_sup)], ok.",
     "stopped supervisor": "gen_server:stop(rabbit_fifo_dlx_sup, shutdown, 5000).",
@@ -83,17 +85,35 @@ def test_vhost_without_probe_queues_is_unchecked_and_not_watched(shop, evaluate,
     assert "their delivery could not be checked" in cli(shop, "queues").stdout
 
 
-@pytest.mark.parametrize("sites", ["rabbitmq"], indirect=True)
-def test_exporter_reports_an_overdue_probe_until_it_arrives(sites, evaluate, rabbitmq):
+@pytest.fixture
+def metrics(sites):
+    """Run a worker that probes twice a second, and return the exporter once it has the first report."""
     site, monitor = sites
     with (site.folder / "shop.py").open("a") as module:
         module.write("\nfrom celery_platform._observability import delay_probes\ndelay_probes.INTERVAL = 0.5\n")
 
-    with site.worker(), running(monitor) as metrics:
-        wait_for("a report", lambda: ("celery_delay_probe_overdue_seconds",) in metrics.scrape())
-        evaluate(FAULTS["hung workers"])
-        # Instead of waiting a minute for the earlier probes to expire.
-        rabbitmq[1]("purge_queue", "scheduled:probe:0")
-        wait_for("an overdue probe", lambda: metrics.scrape().get(("celery_delay_probe_overdue_seconds",), 0) > 1)
-        with watchdog(evaluate):
-            metrics.wait_for(0, "celery_delay_probe_overdue_seconds")
+    with site.worker(), running(monitor) as exporter:
+        wait_for("a report", lambda: (OVERDUE,) in exporter.scrape())
+        yield exporter
+
+
+@pytest.mark.parametrize("sites", ["rabbitmq"], indirect=True)
+def test_exporter_reports_an_overdue_probe_until_it_arrives(metrics, evaluate, rabbitmq):
+    evaluate(FAULTS["hung workers"])
+    # Instead of waiting a minute for the earlier probes to expire.
+    rabbitmq[1]("purge_queue", "scheduled:probe:0")
+    wait_for("an overdue probe", lambda: metrics.scrape().get((OVERDUE,), 0) > 1)
+
+    with watchdog(evaluate):
+        metrics.wait_for(0, OVERDUE)
+
+
+@pytest.mark.parametrize("sites", ["rabbitmq"], indirect=True)
+def test_purged_probe_is_sent_again(metrics, rabbitmq):
+    with Connection(rabbitmq[0], password="guest") as connection:
+        channel = connection.default_channel
+        wait_for("the first probes", lambda: not delays.silent_levels(channel))
+        channel.queue_purge("scheduled:probe:0")
+
+        wait_for("another probe", lambda: not delays.silent_levels(channel), seconds=5)
+    metrics.wait_for(0, OVERDUE)

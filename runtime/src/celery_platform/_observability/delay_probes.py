@@ -54,14 +54,17 @@ def _probe_continuously(app: Celery, hostname: str, connection: Any) -> None:
     channel = connection.default_channel
     delays.declare_probe_queues(channel)
     events = app.events.Dispatcher(connection, hostname, buffer_while_offline=False)
-    # When each awaited probe was sent. A stalled level gets no further probes, which would only pile up.
-    awaited: dict[int, float] = {}
+    # When each level's first and latest unanswered probes were sent.
+    awaited: dict[int, tuple[float, float]] = {}
     while True:
         silent, now = delays.silent_levels(channel), time.monotonic()
         awaited = {level: sent for level, sent in awaited.items() if level in silent}
         with suppress(alarms.Blocked):
-            for level in DELAY_PROBES.keys() - awaited.keys():
-                delays.send_probe(channel, level)
-                awaited[level] = now
-            events.send(PROBE_EVENT, runtime=now - min(awaited.values()))
+            for level in DELAY_PROBES:
+                first, latest = awaited.get(level, (now, now))
+                # A probe may have been purged or have expired unseen. The pause doubles, because probes pile up in a stalled level.
+                if now - latest >= latest - first:
+                    delays.send_probe(channel, level)
+                    awaited[level] = (first, now)
+            events.send(PROBE_EVENT, runtime=now - min(first for first, _ in awaited.values()))
         time.sleep(INTERVAL)
