@@ -298,3 +298,5 @@ def test_released_filters_keep_the_order_of_their_hosts():
     assert topology.machines(["celery_worker"], groups) == hosts
     assert topology.hosts_of_application(hosts, "shop", hostvars) == hosts
     assert topology.topology_index(hosts, groups, hostvars)["applications"] == {"shop": hosts}
+    assert topology.assigned_hosts(groups) == hosts
+    assert topology.applications(groups, hostvars, "one")[0]["hosts"] == hosts

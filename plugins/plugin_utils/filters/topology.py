@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from ..inventories.hostvars import Groups, Hostvars, assigned_hosts, first_set, inventory_of, variable_of
+from ..inventories.hostvars import Groups, Hostvars, first_set, inventory_of, variable_of
 from ..inventories.hostvars import variables_of as variables_of  # A released name.
 from ..model import accounts, redis_acl, topology
 from ..model.section import as_data
@@ -13,6 +13,12 @@ from ..model.section import as_data
 ALIASES, ALL_GROUPS, GROUPS = topology.ALIASES, topology.ALL_GROUPS, topology.GROUPS
 DEFAULT_QUEUES, DEFAULT_WORKERS, PURPOSES = topology.DEFAULT_QUEUES, topology.DEFAULT_WORKERS, accounts.PURPOSES
 longest_beat_interval, queue_names, redis_acl_rule = topology.longest_beat_interval, topology.queue_names, redis_acl.filled
+
+
+def assigned_hosts(groups: Groups) -> list[str]:
+    """Return the hosts that are in any group of the deployment, in the order of the inventory."""
+    members = set(inventory_of(groups, {}).assigned_hosts())
+    return [host for host in groups.get("all", ()) if host in members]
 
 
 def address(host: str, hostvars: Hostvars) -> tuple[str, str]:
@@ -57,14 +63,13 @@ def ports_of_group(group: str, variable: str, default: int, groups: Groups, host
 
 def hosts_of_application(hosts: Iterable[str], application: str, hostvars: Hostvars) -> list[str]:
     """Return the hosts among these whose `celery_app_name` is `application`."""
-    return [host for host in hosts if application in inventory_of({}, hostvars).by_application([host])]
+    return inventory_of({}, hostvars).by_application(hosts).get(application, [])
 
 
 def topology_index(application_hosts: Iterable[str], groups: Groups, hostvars: Hostvars) -> dict[str, dict[str, list[str]]]:
     """Return `hosts_of_application` for each application of these hosts, and `names_of_machine` for each host of the deployment."""
-    inventory, hosts = inventory_of(groups, hostvars), list(application_hosts)
-    by_application = {name: sorted(own, key=hosts.index) for name, own in inventory.by_application(hosts).items()}
-    return {"applications": by_application, "machines": inventory.machine_names(inventory.assigned_hosts())}
+    inventory = inventory_of(groups, hostvars)
+    return {"applications": inventory.by_application(application_hosts), "machines": inventory.machine_names(assigned_hosts(groups))}
 
 
 def applications(groups: Groups, hostvars: Hostvars, host: str) -> list[dict[str, Any]]:

@@ -183,12 +183,12 @@ class Site(Section):
 
     @derived
     def hosts_by_application(self) -> dict[str, list[str]]:
-        return self.inventory.by_application(self.application_entries)
+        return self.inventory.sorted_by_application(self.application_entries)
 
     @derived
     def service_hosts_by_application(self) -> dict[str, list[str]]:
         """The hosts that get each application's releases."""
-        return self.inventory.by_application(self.inventory.members(("celery_worker", "celery_beat", "celery_platform_app")))
+        return self.inventory.sorted_by_application(self.inventory.members(("celery_worker", "celery_beat", "celery_platform_app")))
 
     @derived
     def own_application(self) -> str:

@@ -78,13 +78,17 @@ class Inventory:
         return [self.setting(host, variable) or default for host in self.group(group)]
 
     def by_application(self, hosts: Iterable[str]) -> dict[str, list[str]]:
-        """Return the hosts by the name of their application. The applications keep their order. Their hosts are sorted, workers first."""
+        """Return the hosts by the name of their application."""
         found: dict[str, list[str]] = {}
         for host in hosts:
             if application := self.setting(host, "celery_app_name"):
                 found.setdefault(str(application), []).append(host)
+        return found
+
+    def sorted_by_application(self, hosts: Iterable[str]) -> dict[str, list[str]]:
+        """Return `by_application` with each application's hosts sorted, workers first. The applications keep their order."""
         workers = set(self.group("celery_worker"))
-        return {name: sorted(own, key=lambda host: (host not in workers, host)) for name, own in found.items()}
+        return {name: sorted(own, key=lambda host: (host not in workers, host)) for name, own in self.by_application(hosts).items()}
 
     def workers(self, hosts: Iterable[str]) -> list[Mapping[str, Any]]:
         """Return the entries of `celery_worker_list` on these hosts."""
