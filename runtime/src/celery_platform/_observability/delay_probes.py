@@ -21,6 +21,8 @@ logger = logging.getLogger("celery_platform.delays")
 PROBE_EVENT = "delays-probed"
 #: Seconds between two probes.
 INTERVAL = 20
+#: Most seconds between two probes of a stalled level.
+MAX_PAUSE = 300
 
 
 def install(app: Celery, settings: Settings) -> None:
@@ -63,7 +65,7 @@ def _probe_continuously(app: Celery, hostname: str, connection: Any) -> None:
             for level in DELAY_PROBES:
                 first, latest = awaited.get(level, (now, now))
                 # A probe may have been purged or have expired unseen. The pause doubles, because probes pile up in a stalled level.
-                if now - latest >= latest - first:
+                if now - latest >= min(latest - first, MAX_PAUSE):
                     delays.send_probe(channel, level)
                     awaited[level] = (first, now)
             events.send(PROBE_EVENT, runtime=now - min(first for first, _ in awaited.values()))
