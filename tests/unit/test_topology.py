@@ -300,3 +300,10 @@ def test_released_filters_keep_the_order_of_their_hosts():
     assert topology.topology_index(hosts, groups, hostvars)["applications"] == {"shop": hosts}
     assert topology.assigned_hosts(groups) == hosts
     assert topology.applications(groups, hostvars, "one")[0]["hosts"] == hosts
+
+
+def test_aliases_of_a_machine_keep_the_order_of_the_inventory():
+    hosts = ["one", "shop-one", "billing-one"]
+    groups = {"all": hosts, "celery_worker": hosts, "celery_alias": hosts[1:]}
+
+    assert topology.names_of_machine("one", groups, {host: {"ansible_host": "10.0.0.1"} for host in hosts}) == hosts

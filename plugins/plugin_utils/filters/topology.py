@@ -32,8 +32,8 @@ def machine_names(hosts: Iterable[str], groups: Groups, hostvars: Hostvars) -> d
 
 
 def names_of_machine(host: str, groups: Groups, hostvars: Hostvars) -> list[str]:
-    """See `Inventory.names_of_machine`."""
-    return inventory_of(groups, hostvars).names_of_machine(host)
+    """Return all names of a host's machine in the order of the inventory, with aliases last."""
+    return machine_names([*assigned_hosts(groups), host], groups, hostvars)[host]
 
 
 def machine_of(host: str, groups: Groups, hostvars: Hostvars) -> str:
