@@ -1,1 +1,0 @@
-"""Filters that remain only because they were released. No role or playbook needs them."""
