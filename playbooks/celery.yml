@@ -8,4 +8,4 @@
   import_playbook: prepare.yml
 
 - name: Start the application services
-  import_playbook: _celery.yml
+  import_playbook: stages/celery.yml

@@ -6,4 +6,4 @@
   import_playbook: lock.yml
 
 - name: Stop services removed from the inventory
-  import_playbook: _cleanup.yml
+  import_playbook: stages/cleanup.yml

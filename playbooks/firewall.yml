@@ -3,4 +3,4 @@
   import_playbook: hosts.yml
 
 - name: Configure the firewall
-  import_playbook: _firewall.yml
+  import_playbook: stages/firewall.yml

@@ -1,6 +1,6 @@
 ---
 - name: Read which hosts belong to the deployment
-  import_playbook: _identity.yml
+  import_playbook: stages/identity.yml
 
 - name: Configure Flower and the proxy
-  import_playbook: _flower.yml
+  import_playbook: stages/flower.yml

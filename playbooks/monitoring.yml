@@ -1,6 +1,6 @@
 ---
 - name: Read which hosts belong to the deployment
-  import_playbook: _identity.yml
+  import_playbook: stages/identity.yml
 
 - name: Configure monitoring
-  import_playbook: _monitoring.yml
+  import_playbook: stages/monitoring.yml

@@ -22,4 +22,4 @@
       when: __common_probe is not defined
 
 - name: Install system packages
-  import_playbook: _packages.yml
+  import_playbook: stages/packages.yml

@@ -1,6 +1,6 @@
 ---
 - name: Read which hosts belong to the deployment
-  import_playbook: _identity.yml
+  import_playbook: stages/identity.yml
 
 - name: Create host certificates
-  import_playbook: _pki.yml
+  import_playbook: stages/pki.yml

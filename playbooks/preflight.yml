@@ -2,7 +2,7 @@
 # Judges all settings of all hosts before the first change: a mistake stops the run here, in one message.
 # With check_settings_without_hosts, for a lab whose hosts are not there yet, what only they can tell is left out.
 - name: Read the groups
-  import_playbook: _groups.yml
+  import_playbook: stages/groups.yml
 
 - name: Check the inventory
   # Without any host, Ansible would skip every play and report success.
@@ -20,11 +20,11 @@
       when: not check_settings_without_hosts | default(false)
 
 - name: Check the deployment ID
-  import_playbook: _deployment_id.yml
+  import_playbook: stages/deployment_id.yml
   vars: {__site_assigns_id: true}
 
 - name: Check for hosts that have left their groups
-  import_playbook: _former_hosts.yml
+  import_playbook: stages/former_hosts.yml
 
 - name: Check which hosts are reachable
   hosts: "{{ groups | celery_platform.stack._hosts('celery_platform') }}"

@@ -6,4 +6,4 @@
   import_playbook: lock.yml
 
 - name: Remove retired applications
-  import_playbook: _retire.yml
+  import_playbook: stages/retire.yml

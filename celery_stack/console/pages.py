@@ -10,7 +10,7 @@ from flask import Blueprint, abort, request
 
 from ...plugins.module_utils.formats.run_records import OTHERS
 from ...plugins.module_utils.remote.task_runs import PERIODS
-from ...plugins.plugin_utils.filters.runbooks import page_name, rendered
+from ...plugins.plugin_utils.monitoring.runbooks import page_name, rendered
 from ...plugins.plugin_utils.operations import tasks_text
 from ...plugins.plugin_utils.paths import ROOT
 from . import chart

@@ -20,7 +20,7 @@ from ansible.utils.collection_loader import AnsibleCollectionConfig
 from ansible.utils.display import Display
 from ansible.vars.plugins import get_vars_from_path
 
-# In the wheel, operations/lookup_plugins is a copy of this directory instead of a link to it.
+# In the wheel, operations/ and stages/ have copies of this directory instead of links to it.
 ROOT = next(path for path in Path(__file__).resolve().parents if (path / "meta/runtime.yml").exists())
 
 

@@ -6,7 +6,7 @@
 #   -e backlog_application=<name>
 #   -e backlog_format=json
 - name: Run the operation
-  import_playbook: _on_call.yml
+  import_playbook: ../stages/on_call.yml
   vars:
     __operation_name: backlog
     __operation_title: Show or change the backlog

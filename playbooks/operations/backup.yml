@@ -2,7 +2,7 @@
 # Saves what Redis holds, encrypted, into a folder on this machine: tasks that wait or are scheduled, dead letters, results. A replica is
 # asked, if there is one. What RabbitMQ holds cannot be read without taking it: its quorum queues keep each message on three hosts.
 - name: Read which hosts belong to the deployment
-  import_playbook: ../_identity.yml
+  import_playbook: ../stages/identity.yml
   vars: {__site_assigns_id: true}
 
 - name: Check the inventory

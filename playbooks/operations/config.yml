@@ -3,7 +3,7 @@
 #   -e 'config_pattern=redis_*'
 #   -e config_format=json
 - name: Read the groups
-  import_playbook: ../_groups.yml
+  import_playbook: ../stages/groups.yml
 
 - name: Show the settings
   hosts: ~^celery_platform$

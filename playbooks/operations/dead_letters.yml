@@ -5,7 +5,7 @@
 #   -e dead_letters_application=<name>
 #   -e dead_letters_format=json
 - name: Run the operation
-  import_playbook: _on_call.yml
+  import_playbook: ../stages/on_call.yml
   vars:
     __operation_name: dead-letters
     __operation_title: Show or change the dead letters

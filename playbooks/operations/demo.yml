@@ -1,7 +1,7 @@
 ---
 # Sends tasks through all queues: the example's own, or, for any other application, one of the platform's for each queue.
 - name: Read which hosts belong to the deployment
-  import_playbook: ../_identity.yml
+  import_playbook: ../stages/identity.yml
 
 - name: Run tasks in all queues
   hosts: "{{ groups | celery_platform.stack._hosts('celery_worker') }}"

@@ -2,7 +2,7 @@
 # Lets the hosts that --limit selects finish their tasks and accept no new ones. This outlasts reboots and deploys.
 #   -e drain_state=active   accept tasks again
 - name: Read which hosts belong to the deployment
-  import_playbook: ../_identity.yml
+  import_playbook: ../stages/identity.yml
 
 - name: Drain or undrain a host
   hosts: "{{ groups | celery_platform.stack._hosts('celery_worker:celery_beat') }}"

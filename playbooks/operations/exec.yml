@@ -3,7 +3,7 @@
 #   -e "exec_command='python manage.py check'"
 #   -e exec_application=<name>
 - name: Read which hosts belong to the deployment
-  import_playbook: ../_identity.yml
+  import_playbook: ../stages/identity.yml
 
 - name: Run a command
   # Not celery_worker: Ansible skips a play without hosts, and reports success.

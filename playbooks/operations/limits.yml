@@ -3,7 +3,7 @@
 #   -e limits_application=<name>
 #   -e limits_format=json
 - name: Run the operation
-  import_playbook: _on_call.yml
+  import_playbook: ../stages/on_call.yml
   vars:
     __operation_name: limits
     __operation_title: Show the concurrency limits

@@ -1,7 +1,7 @@
 ---
 # Renews and loads the certificates, takes the backup if one is configured, and shows the status. Run it daily. It deploys nothing.
 - name: Read which hosts belong to the deployment
-  import_playbook: ../_identity.yml
+  import_playbook: ../stages/identity.yml
   vars: {__site_assigns_id: true}
 
 - name: Replace the certificates that are due, and load them

@@ -138,7 +138,7 @@
       when: __migrate.confirmed
 
 - name: Configure the hosts and the new brokers
-  import_playbook: ../_servers.yml
+  import_playbook: ../stages/servers.yml
   vars:
     __site_deferred:
       # An existing firewall must admit the new hosts. A new firewall could block the old workers, so it follows the switch.
@@ -167,12 +167,12 @@
       when: __migrate.deploys and not __probe.deployed
 
 - name: Replace the old workers
-  import_playbook: _cutover.yml
+  import_playbook: ../stages/cutover.yml
   when: __migrate.confirmed
 
 # The producers' tasks wait in the old broker until the next move, so they must not wait for the rest of the deploy.
 - name: Configure the application's producers
-  import_playbook: ../_producers.yml
+  import_playbook: ../stages/producers.yml
   when: __migrate.deploys and __migrate_producer.application == __migrate.application
 
 - name: Move the producers' last tasks
@@ -191,11 +191,11 @@
       when: __migrate.deploys and __migration.is_host
 
 - name: Configure the firewall
-  import_playbook: ../_firewall.yml
+  import_playbook: ../stages/firewall.yml
   when: __migrate.deploys
 
 - name: Start the services
-  import_playbook: ../_services.yml
+  import_playbook: ../stages/services.yml
   when: __migrate.deploys
 
 - name: Move the remaining tasks and results

@@ -5,7 +5,7 @@
 #   -e pause_application=<name>
 #   -e pause_format=json
 - name: Run the operation
-  import_playbook: _on_call.yml
+  import_playbook: ../stages/on_call.yml
   vars:
     __operation_name: pause
     __operation_title: Stop consuming the queue

@@ -4,7 +4,7 @@
 #   -e periodic_application=<name>
 #   -e periodic_format=json
 - name: Run the operation
-  import_playbook: _on_call.yml
+  import_playbook: ../stages/on_call.yml
   vars:
     __operation_name: periodic
     __operation_title: Show or run periodic tasks

@@ -1,7 +1,7 @@
 ---
 # Lists the releases of each application with their history. Hosts of one application that differ from its first host are listed too.
 - name: Read which hosts belong to the deployment
-  import_playbook: ../_identity.yml
+  import_playbook: ../stages/identity.yml
 
 - name: Show the releases
   hosts: ~^celery_platform$

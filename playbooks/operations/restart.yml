@@ -3,7 +3,7 @@
 #   -e restart_workers=<name>,…   workers, companions or beat; by default, all workers
 #   -e restart_application=<name>
 - name: Read which hosts belong to the deployment
-  import_playbook: ../_identity.yml
+  import_playbook: ../stages/identity.yml
 
 - name: Check the workers to restart
   # Not celery_worker: Ansible skips a play without hosts, and reports success.

@@ -5,7 +5,7 @@
 #   -e redis_restore_merge=true    also if Redis already holds tasks
 #   -e redis_restore_again=true    also the tasks that an earlier restore of the same backup has added
 - name: Read which hosts belong to the deployment
-  import_playbook: ../_identity.yml
+  import_playbook: ../stages/identity.yml
 
 - name: Check the inventory
   hosts: "{{ 'celery_platform' if groups['celery_platform'] | default([]) else 'localhost' }}"

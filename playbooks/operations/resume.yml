@@ -4,7 +4,7 @@
 #   -e resume_application=<name>
 #   -e resume_format=json
 - name: Run the operation
-  import_playbook: _on_call.yml
+  import_playbook: ../stages/on_call.yml
   vars:
     __operation_name: resume
     __operation_title: Start consuming the queue

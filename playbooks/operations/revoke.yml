@@ -5,7 +5,7 @@
 #   -e revoke_application=<name>
 #   -e revoke_format=json
 - name: Run the operation
-  import_playbook: _on_call.yml
+  import_playbook: ../stages/on_call.yml
   vars:
     __operation_name: revoke
     __operation_title: Stop a task

@@ -4,7 +4,7 @@
 #   -e task_application=<name>
 #   -e task_format=json
 - name: Run the operation
-  import_playbook: _on_call.yml
+  import_playbook: ../stages/on_call.yml
   vars:
     __operation_name: task
     __operation_title: Show where a task is

@@ -3,7 +3,7 @@
 #   -e workers_application=<name>
 #   -e workers_format=json
 - name: Run the operation
-  import_playbook: _on_call.yml
+  import_playbook: ../stages/on_call.yml
   vars:
     __operation_name: workers
     __operation_title: Show the running tasks

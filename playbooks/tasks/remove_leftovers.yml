@@ -1,5 +1,5 @@
 ---
-# playbooks/_cleanup.yml defines the variables.
+# playbooks/stages/cleanup.yml defines the variables.
 - name: Stop services that are no longer assigned to this host
   celery_platform.stack.systemd_units:
     units: "{{ __unwanted | community.general.remove_keys(['groups']) | map('combine', {'state': 'absent'}) }}"

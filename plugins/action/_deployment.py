@@ -141,7 +141,7 @@ class ActionModule(AgentAction):
         return bool(variables_of(host, self._variables["hostvars"]).get("__site_inspected", {}).get("belongs", True))
 
     def _claim_for_role(self) -> dict[str, Any]:
-        """Check and claim the host of a role that runs without playbooks/_identity.yml."""
+        """Check and claim the host of a role that runs without playbooks/stages/identity.yml."""
         inventory, before = inventory_of(self._variables, partial=True), parsed(self._host.call())
         record = self._host.identify(inventory, {self._host.name: before} if before else {})
         if record and not record.provisional:

@@ -22,7 +22,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands imp
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories import inventory_layout, vault_files
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.inputs import leaves
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import PLAYBOOKS, shown
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.values.addresses import EXAMPLE
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.syntax.addresses import EXAMPLE
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import PREFIX, aliased, settings_among
 
 #: A variable of the vault in a template, unless it has a default there.

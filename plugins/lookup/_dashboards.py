@@ -6,7 +6,7 @@ import json
 from typing import Any
 
 from ansible.plugins.lookup import LookupBase
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.dashboards.pages import DASHBOARDS
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.monitoring.dashboards import DASHBOARDS
 
 DOCUMENTATION = r"""
 name: _dashboards

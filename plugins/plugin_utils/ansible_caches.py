@@ -52,7 +52,7 @@ def cache_templates() -> None:
     compile_template, compile_expression = environment_class.compile, environment_class.compile_expression
     cache, is_own = CodeCache(), functools.cache(lambda path: is_own_file(Path(path)))
     # The generated code depends on the signatures of the filters.
-    filters = disk_cache.state_of(*(ROOT / "plugins/plugin_utils" / name for name in ("filters", "reports", "values")))
+    filters = disk_cache.state_of(ROOT / "plugins/plugin_utils")
     compiler = jinja2.__version__, filters, config.jinja_extensions, config.allow_embedded_templates
 
     def cached(environment: Any, source: str, arguments: object, compile_: Callable[[], CodeType]) -> CodeType:

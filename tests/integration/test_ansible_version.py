@@ -25,9 +25,6 @@ def test_old_ansible_gets_one_message_for_every_playbook(tmp_path, version):
     environment = {name: value for name, value in os.environ.items() if not name.startswith("ANSIBLE_")}
 
     for playbook in [REPOSITORY / "site.yml", *REPOSITORY.glob("playbooks/*.yml"), *REPOSITORY.glob("playbooks/operations/*.yml")]:
-        # It never runs first, and names a module before Ansible has loaded the version check.
-        if playbook.name == "_former_hosts.yml":
-            continue
         (tmp_path / "hosts.ini").write_text("one ansible_host=127.0.0.1 ansible_port=1\n")
         command: list[str | Path] = [tmp_path / "bin/ansible-playbook", "-i", "hosts.ini", playbook]
         done = subprocess.run(command, cwd=tmp_path, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True)

@@ -1,4 +1,4 @@
-"""Filter for certificates (plugins/plugin_utils/values/certificates.py)."""
+"""Filter for certificates (plugins/plugin_utils/model/certificates.py)."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.values.certificates import (
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.certificates import (
     certificate_differences,
     certificate_profile,
     certificates_are_due,

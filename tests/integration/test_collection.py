@@ -120,8 +120,9 @@ def test_wheel_has_only_tracked_files(checkout, product, tmp_path):
 
     with zipfile.ZipFile(next(tmp_path.glob("*.whl"))) as wheel:
         names = {name.split("/", 3)[3] for name in wheel.namelist() if name.startswith("ansible_collections/")}
-    link = "playbooks/operations/lookup_plugins"
-    assert names == product - {link} | {f"{link}/celery_platform.py", "MANIFEST.json"}
+    links = {"playbooks/operations/lookup_plugins", "playbooks/stages/lookup_plugins"}
+    copies = {f"{link}/celery_platform.py" for link in links}
+    assert names == product - links | copies | {"MANIFEST.json"}
 
 
 def test_release_build_has_only_committed_files_and_the_publishers_url(checkout, product, tmp_path):
@@ -218,7 +219,11 @@ def test_init_overwrites_nothing(project):
 
 @only_in_test_all
 def test_every_playbook_is_found_by_its_qualified_name(project):
-    files = [*REPOSITORY.glob("playbooks/*.yml"), *REPOSITORY.glob("playbooks/operations/*.yml")]
+    files = [
+        *REPOSITORY.glob("playbooks/*.yml"),
+        *REPOSITORY.glob("playbooks/operations/*.yml"),
+        *REPOSITORY.glob("playbooks/stages/*.yml"),
+    ]
     names = ["celery_platform.stack." + ".".join(path.relative_to(REPOSITORY / "playbooks").with_suffix("").parts) for path in files]
 
     assert project.run("ansible-playbook", "-i", "one,", "--syntax-check", *names).count("playbook: ") == len(names)

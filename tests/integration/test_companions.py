@@ -9,7 +9,7 @@ import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.host import ownership
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.systemd_units import DRAINED, Systemd, UnitError, replace_link
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases import revisions, timers
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.companions import companion_units
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.application.companions import companion_units
 
 from support import preflight
 

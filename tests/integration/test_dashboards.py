@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 import yaml
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.dashboards.pages import DASHBOARDS
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.monitoring.dashboards import DASHBOARDS
 from grafana_foundation_sdk.cog.encoder import JSONEncoder
 from grafana_foundation_sdk.cog.plugins import register_default_plugins
 from grafana_foundation_sdk.models.dashboard import Dashboard

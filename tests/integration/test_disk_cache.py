@@ -28,7 +28,7 @@ FILES = {
     "playbooks/sample.yml": PLAYBOOK,
     "plugins/modules/sample.py": MODULE,
     "plugins/module_utils/sample.py": "WORD = 'utility-old'",
-    "plugins/plugin_utils/filters/sample.py": "class FilterModule: filters = lambda _: {'sample': lambda _: 'filter-old'}",
+    "plugins/plugin_utils/sample.py": "def sample(_): return 'filter-old'",
     "roles/sample/tasks/main.yml": """- ansible.builtin.set_fact: {from_role: "{{ 'role-old' }}"}""",
     "hosts.yml": """all: {hosts: {local: {ansible_connection: local, password: "{{ 'inventory-old' }}"}}}""",
 }
@@ -40,6 +40,8 @@ def test_edits_take_effect_and_no_inventory_text_is_stored(tmp_path):
     (tmp_path / "roles/sample/tasks").mkdir(parents=True)
     for name, text in FILES.items():
         (tmp_path / name).write_text(text)
+    with (tmp_path / "plugins/plugin_utils/filters.py").open("a") as table:
+        table.write("from .sample import sample\nFILTERS['sample'] = sample\n")
     environment = {"PATH": os.environ["PATH"], "HOME": str(tmp_path), "LANG": "C.UTF-8", "ANSIBLE_PYTHON_INTERPRETER": sys.executable}
 
     def shown():
@@ -60,7 +62,7 @@ def test_edits_take_effect_and_no_inventory_text_is_stored(tmp_path):
     stored = b"".join(entry.read_bytes() for entry in entries)
     assert [word in stored for word in (b"role-old", b"filter-old", b"_CachedModule", b"inventory-old")] == [True, True, True, False]
 
-    edit("plugins/module_utils/sample.py", "roles/sample/tasks/main.yml", "plugins/plugin_utils/filters/sample.py", "hosts.yml")
+    edit("plugins/module_utils/sample.py", "roles/sample/tasks/main.yml", "plugins/plugin_utils/sample.py", "hosts.yml")
     assert shown() == "module-old utility-new role-new filter-new inventory-new"
 
     edit("plugins/modules/sample.py")

@@ -31,8 +31,9 @@ from ansible.parsing.dataloader import DataLoader
 from ansible.plugins.loader import filter_loader
 from ansible.template import Templar, trust_as_template
 from ansible_collections.celery_platform.stack.plugins.module_utils.redis import client as redis_client
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import escape
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import FILTERS
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.deployment import SECTIONS
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.syntax import escape
 from jinja2 import nodes
 
 from support import REPOSITORY
@@ -117,7 +118,9 @@ def running(*command: str | Path, **options: Any) -> Iterator[subprocess.Popen[b
 
 
 def test_every_filter_is_tested() -> None:
-    assert {filter_.__name__ for filter_ in REFUSED} == set(escape.FilterModule().filters())
+    assert {filter_.__name__ for filter_ in REFUSED} == {
+        name for name, function in FILTERS.items() if function.__module__ == escape.__name__
+    }
 
 
 @pytest.mark.parametrize("filter_", REFUSED, ids=lambda filter_: filter_.__name__)
@@ -489,7 +492,7 @@ def test_slack_finds_no_link_in_an_alert(tmp_path: Path) -> None:
 def render_with_other_delimiters(template: str, **variables: Any) -> str:
     role, _, file = template.partition("/")
     environment = jinja2.Environment(trim_blocks=True, **OTHER_DELIMITERS)
-    environment.filters |= escape.FilterModule().filters() | {"to_json": json.dumps}
+    environment.filters |= FILTERS | {"to_json": json.dumps}
     values = {"ansible_managed": "x", "alertmanager_repeat_page": 2, "alertmanager_repeat_ticket": 24}
     values |= {"site_pace": 1}
     settings = {"global_settings": variables.get("alertmanager_global", {}), "receivers": variables.get("alertmanager_receivers", {})}
@@ -594,7 +597,7 @@ PLAIN = {
         "item.port",
         "database",
     ),
-    # plugins/plugin_utils/filters/flows.py has checked them; inetrc and epmd.conf test for an address.
+    # plugins/plugin_utils/firewall_flows.py has checked them; inetrc and epmd.conf test for an address.
     *("flow.name", "flow.protocol", "flow.port", "flow.ipv4", "flow.ipv6", "__celery_app_egress.networks", "address", "rabbitmq_address"),
     # Of the role itself, or set in the template, where what they are made of is looked at.
     *(

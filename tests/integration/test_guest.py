@@ -108,14 +108,18 @@ def test_role_refuses_a_host_outside_the_inventorys_group(project):
 
 
 def test_every_play_prepares_ansible_before_it_names_a_module():
-    for file in [*REPOSITORY.glob("playbooks/*.yml"), *REPOSITORY.glob("playbooks/operations/*.yml")]:
+    for file in [
+        *REPOSITORY.glob("playbooks/*.yml"),
+        *REPOSITORY.glob("playbooks/operations/*.yml"),
+        *REPOSITORY.glob("playbooks/stages/*.yml"),
+    ]:
         entries = yaml.safe_load(file.read_text())
 
         assert {play.get("vars_files") for play in entries if "hosts" in play} <= {"{{ lookup('celery_platform') }}"}, file
         assert {play.get("strategy") for play in entries if "hosts" in play} <= {"linear"}, file
         assert {play.get("gather_facts") for play in entries if "hosts" in play} <= {False}, file
-        # Ansible evaluates vars_files when it resolves the play's first role. _former_hosts.yml always follows the identity check.
-        for task in entries[0].get("tasks", []) if file.name != "_former_hosts.yml" else ():
+        # Ansible evaluates vars_files when it resolves the play's first role. stages/former_hosts.yml always follows the identity check.
+        for task in entries[0].get("tasks", []) if file.name != "former_hosts.yml" else ():
             if "ansible.builtin.import_role" in task:
                 break
             assert not any(key.startswith("celery_platform.") for key in task), file

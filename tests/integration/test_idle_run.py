@@ -26,7 +26,7 @@ from support.targets import slow_cases
 @pytest.mark.parametrize(("options", "repeated"), [([], False), (["--tags=redis"], True), *slow_cases((["--skip-tags=untagged"], True))])
 def test_role_repeats_the_preflight_only_if_tags_are_given(tmp_path, options, repeated):
     imports = yaml.safe_load((REPOSITORY / "playbooks/site.yml").read_text())
-    (entry,) = (entry for entry in imports if entry["import_playbook"] == "_servers.yml")
+    (entry,) = (entry for entry in imports if entry["import_playbook"] == "stages/servers.yml")
     (tmp_path / "play.yml").write_text(json.dumps([entry | {"import_playbook": str(REPOSITORY / "playbooks/redis.yml")}]))
     command = [Path(sys.executable).with_name("ansible-playbook"), "-i", "one,", tmp_path / "play.yml", "--list-tasks", *options]
 

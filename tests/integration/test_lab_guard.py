@@ -123,12 +123,12 @@ def test_lab_does_not_look_for_former_hosts_among_real_ones(run):
 def test_lab_host_may_be_the_jump_host(run):
     files = {"hosts.yml": HOSTS, "lab.yml": ADDRESSES, "group_vars/all.yml": f"ansible_ssh_common_args: -J root@{LAB}"}
 
-    status, output = run(files, "ansible-playbook", "playbooks/_groups.yml")
+    status, output = run(files, "ansible-playbook", "playbooks/stages/groups.yml")
 
     assert status == 0, output
 
 
 def test_group_of_real_machines_may_be_named_lab(run):
-    status, output = run({"hosts.yml": REAL_HOSTS + "lab: {hosts: {app1: }}"}, "ansible-playbook", "playbooks/_groups.yml")
+    status, output = run({"hosts.yml": REAL_HOSTS + "lab: {hosts: {app1: }}"}, "ansible-playbook", "playbooks/stages/groups.yml")
 
     assert status == 0, output

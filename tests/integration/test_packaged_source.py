@@ -7,7 +7,7 @@ import subprocess
 import tarfile
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.values.sources import application_source, packaged_source
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.application.sources import application_source, packaged_source
 
 from support import preflight
 from support.build_site import offline_site

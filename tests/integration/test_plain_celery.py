@@ -11,8 +11,8 @@ import redis
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 from ansible_collections.celery_platform.stack.plugins.module_utils.redis.client import Client
 from ansible_collections.celery_platform.stack.plugins.modules import plain_celery_info, stored_data, unprefixed_tasks
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.reports import stored_data as filters
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.reports.unmigrated_tasks import unmigrated_tasks
+from ansible_collections.celery_platform.stack.plugins.plugin_utils import stored_data as filters
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.status.unmigrated_tasks import unmigrated_tasks
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import intended_name
 
 from support.brokers import lasting_redis, rabbitmq, rabbitmq_node

@@ -49,7 +49,7 @@ def test_playbooks_are_found_whole_from_another_folder(tmp_path: Path, playbooks
 
 
 def with_titles(names: list[str]) -> list[str]:
-    """Replace the name of the play in _on_call.yml, which is a template, with the titles that the operations give it."""
+    """Replace the name of the play in stages/on_call.yml, which is a template, with the titles that the operations give it."""
     titles = [title for path in OPERATIONS for title in re.findall(r"__operation_title: (.+)", path.read_text())]
     assert titles
     return [name for name in names if "__operation_title" not in name] + titles
@@ -214,11 +214,11 @@ def test_migration_runs_every_step_of_a_deploy():
         for name in ("playbooks/site.yml", "playbooks/operations/migrate.yml")
     )
 
-    assert set(migration) == {*site, "hosts.yml", "_cutover.yml", "_producers.yml", "_firewall.yml"}
+    assert set(migration) == {*site, "hosts.yml", "stages/cutover.yml", "stages/producers.yml", "stages/firewall.yml"}
 
 
 def test_migration_without_a_takeover_keeps_the_retired_servers_for_the_cleanup(tmp_path):
-    cutover = yaml.safe_load((REPOSITORY / "playbooks/operations/_cutover.yml").read_text())
+    cutover = yaml.safe_load((REPOSITORY / "playbooks/stages/cutover.yml").read_text())
     (takeover,) = [play for play in cutover if play["name"] == "Configure the existing Sentinel"]
     del takeover["vars_files"], takeover["tasks"][0]["rescue"]
     takeover["vars"] = {"__migrate": {"deploys": True}, "__migrate_switch": {"takes_redis": False}}
@@ -240,10 +240,16 @@ def test_lab_playbook_prints_no_warning_for_an_inventory_without_a_lab(tmp_path)
     assert (done.returncode, done.stderr) == (0, "")
 
 
-def plays_of(playbook: str) -> list[str]:
+def plays_of(playbook):
     """Return the names of a playbook's plays, with those that it imports."""
-    entries = yaml.safe_load((REPOSITORY / "playbooks" / playbook).read_text())
-    return [name for entry in entries for name in ([entry["name"]] if "hosts" in entry else plays_of(entry["import_playbook"]))]
+    file = REPOSITORY / "playbooks" / playbook
+    names = []
+    for entry in yaml.safe_load(file.read_text()):
+        if "hosts" in entry:
+            names.append(entry["name"])
+        else:
+            names += plays_of(file.parent / entry["import_playbook"])
+    return names
 
 
 def test_site_has_at_most_30_plays_with_distinct_names():
@@ -256,7 +262,7 @@ def test_site_has_at_most_30_plays_with_distinct_names():
     "component", ["celery", "cleanup", "firewall", "flower", "monitoring", "packages", "pki", "producers", "rabbitmq", "redis", "retire"]
 )
 def test_component_playbook_identifies_the_hosts_and_runs_its_stage_of_the_site(component):
-    names, stage, identity = plays_of(f"{component}.yml"), plays_of(f"_{component}.yml"), plays_of("_identity.yml")
+    names, stage, identity = plays_of(f"{component}.yml"), plays_of(f"stages/{component}.yml"), plays_of("stages/identity.yml")
 
     assert names[: len(identity)] == identity
     assert names[-len(stage) :] == stage

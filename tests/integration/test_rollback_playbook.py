@@ -39,7 +39,7 @@ case $1 in
 esac
 """
 STEPS = [{"import_role": {"name": "celery_app", "tasks_from": name}} for name in ("check.yml", "migrate.yml")]
-PLAYS = yaml.safe_load((REPOSITORY / "playbooks/_celery.yml").read_text())
+PLAYS = yaml.safe_load((REPOSITORY / "playbooks/stages/celery.yml").read_text())
 #: The preflight's first contact, the check and the deploy commands, and then the deploy's own plays for the switch.
 DEPLOY = [
     {"hosts": "all", "gather_facts": False, "tasks": [{"raw": "true", "register": "__site_facts"}]},

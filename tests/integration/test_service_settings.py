@@ -8,13 +8,13 @@ import subprocess
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.probes.unit_order import chain_to_service, names_in
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.values.commands import shell_syntax
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.values.containers import compose_limits
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.values.workers import (
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.application.commands import shell_syntax
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.application.workers import (
     invalid_memory_limits,
     invalid_unit_names,
     worker_options,
 )
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.syntax.containers import compose_limits
 from kombu import Connection
 
 from support.preflight import SECRET, site

@@ -13,8 +13,8 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.releases imp
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases.application_script import ScriptError, query_release
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases.deployed_revision import Revision
 from ansible_collections.celery_platform.stack.plugins.modules import celery_revision, stored_data
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.escape import environment_file
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.reports import stored_data as filters
+from ansible_collections.celery_platform.stack.plugins.plugin_utils import stored_data as filters
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.syntax.escape import environment_file
 
 from celery_platform._brokers.pauses.model import Pause
 from celery_platform._brokers.pauses.redis_store import RedisPauses

@@ -7,10 +7,10 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.values.containers import compose_limits
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.values.sizes import native_size
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.values.sources import application_source
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.values.workers import queues_by_time_limit
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.application.sources import application_source
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.application.workers import queues_by_time_limit
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.syntax.containers import compose_limits
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.syntax.sizes import native_size
 
 from support.preflight import Site, site
 

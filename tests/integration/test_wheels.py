@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds import requirements_file, wheels
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requirements_file import BadRequirements
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.values.python_targets import python_targets
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.application.python_targets import python_targets
 
 from support.targets import only_in_test_all
 

@@ -11,8 +11,8 @@ import pytest
 import yaml
 from ansible_collections.celery_platform.stack.plugins.module_utils.host import audit_log
 from ansible_collections.celery_platform.stack.plugins.module_utils.remote import commands
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.history import history_table, merged_history
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.runtime_command import OUTCOME_UNKNOWN
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.reports.history import history_table, merged_history
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import run_lock, run_record, run_state
 
 from support import REPOSITORY
@@ -207,7 +207,7 @@ def test_every_operation_takes_the_lock_or_is_listed_as_not_needing_it():
         return "stack.deploy_lock:" in path.read_text() or path.name == "preflight.yml" or any(map(locks, imported))
 
     # A private playbook runs under the lock of the operation that imports it.
-    operations = set(REPOSITORY.glob("playbooks/operations/[!_]*.yml")) - run_lock.UNLOCKED - run_state.CHECKS
+    operations = set(REPOSITORY.glob("playbooks/operations/*.yml")) - run_lock.UNLOCKED - run_state.CHECKS
 
     assert {path.stem for path in operations if not locks(path)} == {
         "backup",

@@ -4,7 +4,7 @@ import os
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.modules import redis_backup_record, redis_backup_store
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.reports import backups
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import backup_reports as backups
 
 NOW, HOUR = 1_800_000_000, 3600
 

@@ -1,4 +1,4 @@
-"""Filters by which images are built and run (plugins/plugin_utils/values/containers.py)."""
+"""Filters by which images are built and run (plugins/plugin_utils/syntax/containers.py)."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.values.containers import (
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.syntax.containers import (
     build_command,
     portable_pip_options,
     volume_options,

@@ -1,8 +1,8 @@
-"""Filter for lists of mappings (plugins/plugin_utils/filters/entries.py)."""
+"""Filter for lists of mappings (plugins/plugin_utils/syntax/entries.py)."""
 
 from __future__ import annotations
 
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.entries import entries
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.syntax.entries import entries
 
 
 def test_each_value_gets_a_mapping_with_what_all_share() -> None:

@@ -6,7 +6,7 @@ import subprocess
 import pytest
 from ansible import context
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.generated import create_ignored
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.local_state import _compose_directory, _lab_location
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.local_state import compose_directory, lab_location
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import run_lock
 
 from support import REPOSITORY
@@ -87,8 +87,8 @@ def test_released_lab_stays_with_its_environment(repository):
     addresses = "lab:\n  hosts:\n    a1:\n      ansible_host: 10.89.0.11\n"
     repository.write({f"{name}.ini": f"[lab]\n{name}1\n[redis]\n{name}1\n" for name in "ab"} | {"lab.yml": addresses})
 
-    assert _lab_location(f"{repository.folder}/a.ini")["path"] == str(repository.folder)
-    assert _lab_location(f"{repository.folder}/b.ini")["addresses"] == f"{repository.folder}/.b.ini.lab.yml"
+    assert lab_location(f"{repository.folder}/a.ini")["path"] == str(repository.folder)
+    assert lab_location(f"{repository.folder}/b.ini")["addresses"] == f"{repository.folder}/.b.ini.lab.yml"
 
 
 def test_released_compose_project_stays_with_one_environment(repository):
@@ -96,10 +96,10 @@ def test_released_compose_project_stays_with_one_environment(repository):
     repository.write({"out/inventories/compose.yml": 'name: "shop"\n'})
     out = f"{repository.folder}/out"
 
-    assert _compose_directory(staging, out, "other") == f"{out}/staging"
-    assert _compose_directory(production, out, "shop") == f"{out}/inventories"
+    assert compose_directory(staging, out, "other") == f"{out}/staging"
+    assert compose_directory(production, out, "shop") == f"{out}/inventories"
     repository.write({"out/inventories/inventory-source": f"{production}\n"})
-    assert [_compose_directory(source, out, "shop") for source in (production, staging)] == [f"{out}/inventories", f"{out}/staging"]
+    assert [compose_directory(source, out, "shop") for source in (production, staging)] == [f"{out}/inventories", f"{out}/staging"]
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,11 @@
 
 import pytest
 import yaml
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.lab import lab_containers, lab_id, stale_lab_containers
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.lab_containers import (
+    lab_containers,
+    lab_id,
+    stale_lab_containers,
+)
 
 from support import REPOSITORY
 

@@ -10,9 +10,9 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations i
     rotate,
     upgrade,
 )
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.backup_reports import backup_location, backup_time
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.options import RefusedError
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.registry import OPERATIONS
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.reports.backups import backup_location, backup_time
 
 SKIPPED = {"skipped": True}
 MASTER, REPLICA = {"rank": 1, "replicas": 1}, {"rank": 0, "replicas": 0}

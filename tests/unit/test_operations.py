@@ -31,7 +31,7 @@ def text_with_imports(path):
 
 
 def test_every_public_playbook_is_registered():
-    files = {f"operations/{path.name}" for path in PLAYBOOKS.glob("operations/[!_]*.yml")}
+    files = {f"operations/{path.name}" for path in PLAYBOOKS.glob("operations/*.yml")}
 
     assert files - {operation.file for operation in OPERATIONS.values()} == {"operations/deployed.yml", "operations/remove_compose.yml"}
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import flower.urls
 import pytest
 import yaml
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.runbooks import RunbookError, runbook_pages
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.monitoring.runbooks import RunbookError, runbook_pages
 from celery import Celery
 from flower.app import Flower
 from flower.options import default_options

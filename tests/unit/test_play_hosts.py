@@ -33,7 +33,7 @@ def test_no_play_names_a_missing_group(markers):
     groups = {group: ["one"] for group in ("celery_platform", *markers)}
     # The playbook for containers refuses an inventory without a worker before it reaches its last play.
     files = [file for file in (REPOSITORY / "playbooks").glob("**/*.yml") if file.name != "compose.yml"]
-    files = [file for file in files if file.parent.name in ("playbooks", "operations")]
+    files = [file for file in files if file.parent.name in ("playbooks", "operations", "stages")]
     plays = [play for file in files for play in yaml.load(file.read_text(), yaml.CSafeLoader)]
     patterns = {play["hosts"] for play in plays if "hosts" in play}
 

@@ -67,7 +67,12 @@ def overwritten(items, folder):
 
 
 def test_no_skipped_task_replaces_a_result_that_is_read_later():
-    files = [STANDALONE, *REPOSITORY.glob("playbooks/*.yml"), *REPOSITORY.glob("playbooks/operations/*.yml")]
+    files = [
+        STANDALONE,
+        *REPOSITORY.glob("playbooks/*.yml"),
+        *REPOSITORY.glob("playbooks/operations/*.yml"),
+        *REPOSITORY.glob("playbooks/stages/*.yml"),
+    ]
 
     # These operations repeat a whole stage, whose readers must see only the results of the repetition.
     assert {file.name: found for file in files if (found := overwritten(load(file), file.parent))} == {

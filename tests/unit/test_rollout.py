@@ -3,7 +3,7 @@
 import itertools
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.play_hosts import _switch_order
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.play_hosts import switch_order
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import rollout
 
 NAMES = ["host1", "host2", "host3"]
@@ -18,7 +18,7 @@ def looped(item, **result):
 
 
 class Run:
-    """Takes the steps of playbooks/_celery.yml and stop.yml, with the results that the module returns."""
+    """Takes the steps of playbooks/stages/celery.yml and stop.yml, with the results that the module returns."""
 
     def __init__(self, kinds, batches):
         self.kinds = dict(zip(NAMES, kinds, strict=True))
@@ -30,7 +30,7 @@ class Run:
             if kind not in ("unreachable", "outside")
         }
         hostvars = {name: {"__celery_app_checked": self.checked[name]} if name in self.checked else {} for name in NAMES}
-        self.order = [name for name in _switch_order({"celery_worker": NAMES}, hostvars) if name != "!all"]
+        self.order = [name for name in switch_order({"celery_worker": NAMES}, hostvars) if name != "!all"]
         for batch in batches(self.order):
             self.activated |= {name: self.activate(name) for name in batch}
             if any("msg" in result for result in self.activated.values()):
@@ -123,7 +123,7 @@ def test_host_that_cannot_be_restored_is_named():
 def test_repeated_deploy_begins_at_the_host_that_has_failed():
     checks = {"host1": {}, "host2": {"new_revision": True}, "host3": {"untested": True}}
     hostvars = {name: {"__celery_app_checked": check | {"runs_workers": True, "current": OLD}} for name, check in checks.items()}
-    assert _switch_order({"celery_worker": NAMES}, hostvars) == ["host3", "host2", "host1"]
+    assert switch_order({"celery_worker": NAMES}, hostvars) == ["host3", "host2", "host1"]
 
 
 def test_rejection_restores_no_host_of_another_application():

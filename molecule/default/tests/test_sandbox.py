@@ -8,7 +8,7 @@ import re
 import jinja2
 import pytest
 from ansible.plugins.filter.core import combine, flatten
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import escape
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import FILTERS
 
 from support import REPOSITORY
 from support.nodes import Node
@@ -72,7 +72,7 @@ def sandbox(allowed: list[str]) -> str:
     """Return the sandbox as the role writes it, for a service without settings and credentials."""
     folders = [REPOSITORY / "roles" / role / "templates" for role in ("celery_app", "common")]
     environment = jinja2.Environment(loader=jinja2.FileSystemLoader(folders), trim_blocks=True, undefined=jinja2.ChainableUndefined)
-    environment.filters |= {f"celery_platform.stack.{name}": function for name, function in escape.FilterModule().filters().items()}
+    environment.filters |= {f"celery_platform.stack.{name}": function for name, function in FILTERS.items()}
     environment.filters |= {"comment": str, "regex_replace": str, "combine": combine, "flatten": flatten}
     environment.filters |= {"bool": bool, "celery_platform.stack._config_variables": lambda *_: {}}
     settings = {"celery_app_name": "orders", "celery_app_user": "celery-orders", "celery_app_sandbox_allow": allowed}

@@ -6,7 +6,7 @@ import json
 import string
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import escape
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.syntax import escape
 
 from support.nodes import REDIS_IMPLEMENTATION, Node, texts
 
@@ -199,7 +199,7 @@ def test_what_the_application_is_given_arrives_as_it_is_written(node: Node) -> N
 
 
 def test_systemd_reads_back_arguments_and_variables(node: Node) -> None:
-    """What the filters of plugins/plugin_utils/filters/escape.py write into units and their files, as a service sees it."""
+    """What the filters of plugins/plugin_utils/syntax/escape.py write into units and their files, as a service sees it."""
     variables = {f"V{number}": text for number, text in enumerate([*TEXTS, "", "two\nlines", " \t ", "".join(map(chr, range(1, 0x20)))])}
     arguments = [*TEXTS, "two words"]
     node.write("/etc/escape-test.env", "".join(f"{name}={escape.environment_file(text)}\n" for name, text in variables.items()))

@@ -1,5 +1,5 @@
 ---
-# The rescue of each step of ../_cutover.yml. Ansible would end the run at a failed play, so the failure is reported after the rollback.
+# The rescue of each step of stages/cutover.yml. Ansible would end the run at a failed play, so the failure is reported after the rollback.
 - name: Read the error
   ansible.builtin.set_fact:
     __migrate_error: "{{ __place }}{{ ['msg', 'stdout', 'stderr', 'module_stderr']

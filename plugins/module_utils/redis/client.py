@@ -275,7 +275,7 @@ def endpoint(text: str) -> tuple[str, int]:
 
 
 def joined(address: str, port: str) -> str:
-    """Return `address:port` as the filter `endpoint` writes it (plugins/plugin_utils/values/addresses.py)."""
+    """Return `address:port` as the filter `endpoint` writes it (plugins/plugin_utils/syntax/addresses.py)."""
     return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
 
 

@@ -23,7 +23,7 @@ from ..operations.given import options_of
 from ..operations.on_call import PROGRESS
 from ..operations.options import Operation, RefusedError
 from ..operations.registry import OPERATIONS
-from ..values.addresses import EXAMPLE
+from ..syntax.addresses import EXAMPLE
 from .batch import Batch
 from .connection import Connection, Listener, Running
 from .inventory import Inventory, require

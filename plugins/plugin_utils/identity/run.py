@@ -31,7 +31,7 @@ Variables = Mapping[str, Any]
 
 
 def deployment_of(variables: Variables) -> Record | None:
-    """Return the deployment that playbooks/_identity.yml has identified; None if it has not run."""
+    """Return the deployment that playbooks/stages/identity.yml has identified; None if it has not run."""
     data = variables.get("__site_deployment", {}).get("record")
     return Record.parse(data) if data else None
 

@@ -36,7 +36,7 @@ from ...module_utils.builds.requirements_file import (
     without_logins,
 )
 from ...modules import celery_release
-from ..values.sources import FRAGMENT, application_source, requirements_in
+from ..application.sources import FRAGMENT, application_source, requirements_in
 from . import entry_points, manifests, native, trial_build, upgrades
 from .database import Database
 from .evidence import Evidence

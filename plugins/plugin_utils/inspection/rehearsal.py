@@ -13,7 +13,7 @@ from typing import Any
 
 from .. import paths
 from ..inventories.password_pipes import serve
-from ..values.containers import compose_settings
+from ..syntax.containers import compose_settings
 from .installation import Installation
 from .loading import READ_ONLY, SWITCHES, Loaded, examine, execute, run
 from .questions import INIT, Obstacle, listed
@@ -28,7 +28,7 @@ def _inputs(inventory: Path, project: Path, output: Path, secrets: Sequence[tupl
     """Return the model's values for a worker, or only an `error`. The credentials are written to the new directory `output`."""
     output.mkdir()
     values = {"check_settings_without_hosts": True, "__rehearsal_directory": str(output), "ansible_host": "192.0.2.1"}
-    playbooks = [str(paths.PLAYBOOKS / name) for name in ("preflight.yml" if preflight else "_groups.yml", "_rehearsal.yml")]
+    playbooks = [str(paths.PLAYBOOKS / name) for name in ("preflight.yml" if preflight else "stages/groups.yml", "stages/rehearsal.yml")]
     command = [sys.executable, "-m", "ansible", "playbook", "-i", str(inventory), *playbooks]
     for number, (label, secret) in enumerate(secrets):
         command.append(f"--vault-id={label}@{serve(output / f'.vault-{number}', os.fsdecode(secret.bytes))}")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from ..values.addresses import local_address
+from ..syntax.addresses import local_address
 
 if TYPE_CHECKING:
     from .deployment import Deployment

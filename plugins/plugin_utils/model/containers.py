@@ -8,7 +8,7 @@ import shlex
 from dataclasses import dataclass
 from typing import Any
 
-from ..values.containers import build_command, compose_settings
+from ..syntax.containers import build_command, compose_settings
 from .application.release import digest
 from .section import Section, derived
 

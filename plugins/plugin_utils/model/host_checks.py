@@ -11,7 +11,7 @@ from ...module_utils.health.expected import Expected
 from ...module_utils.health.findings import CHECKS, RELAYED_ALERTS
 from ...module_utils.host.checks_layout import APT_SETTINGS, FILES, PROGRAM, RUNTIME, SETTINGS, STATE, TEXTFILE, TIMER
 from ..queues import queue_list
-from ..values.addresses import endpoint, local_address
+from ..syntax.addresses import endpoint, local_address
 from .inputs import Settings, as_number
 from .network import Flow
 from .section import Section, as_data, derived

@@ -6,10 +6,10 @@ import re
 from dataclasses import dataclass
 from typing import Any
 
-from ..values.addresses import compressed
-from ..values.certificates import certificate_profile
+from ..syntax.addresses import compressed
 from . import certificate_needs
 from .application.release import digest
+from .certificates import certificate_profile
 from .inputs import unique
 from .section import Section, derived
 

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from ...module_utils.formats.receivers import Receiver, proxy_url
-from ..values.addresses import endpoint, exporter_passwords, in_url
-from ..values.workers import queues_by_time_limit
+from ..application.workers import queues_by_time_limit
+from ..syntax.addresses import endpoint, exporter_passwords, in_url
 from . import integrations
 from .accounts import Login, of_purpose
 from .application.runtime import time_limit

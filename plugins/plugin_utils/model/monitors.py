@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
-from ..values.addresses import local_address
+from ..syntax.addresses import local_address
 from .connections import CONNECTION_ORIGINS, Client
 from .section import Section, derived
 from .site import Application

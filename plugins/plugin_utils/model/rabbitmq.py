@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from ..foreign_variables import reserved_rabbitmq_settings
-from ..values.addresses import endpoints, local_address
+from ..syntax.addresses import endpoints, local_address
 from ..variable_names import PREFIX
 from .accounts import Account, Login, Secret, merged
 from .dns import is_name

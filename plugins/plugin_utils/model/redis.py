@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from ..foreign_variables import reserved_redis_settings
-from ..values.addresses import endpoint, endpoints, local_address
+from ..syntax.addresses import endpoint, endpoints, local_address
 from . import redis_acl
 from .accounts import Account, Login, Secret, merged, of_purpose
 from .inputs import Port, unique

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
+from ..application import workers
 from ..queues import queue_list
-from ..values import workers
 from .application.runtime import SOFT_TIME_LIMIT
 from .connections import Client
 from .inputs import unique

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from ..values.python_targets import python_targets
+from ..application.python_targets import python_targets
 from .accounts import Account, Secret, application_users
 from .inputs import unique
 from .section import Section, derived

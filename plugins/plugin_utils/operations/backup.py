@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ..reports.backups import backup_location, backup_name, backup_source
+from .backup_reports import backup_location, backup_name, backup_source
 from .options import RefusedError
 
 Facts = Mapping[str, Any]

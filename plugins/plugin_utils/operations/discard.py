@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from ..commands import command
-from ..reports.stored_data import counted_items
+from ..stored_data import counted_items
 from .options import RefusedError
 
 Facts = Mapping[str, Any]

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ..reports.text import running_tasks
+from ...module_utils.host.text import counted, printable
 from .options import RefusedError
 
 #: The active tasks that are listed for one host.
 MOST_SHOWN = 20
+#: Characters of a task's or a worker's name that are shown.
+NAME_LENGTH = 100
 
 
 def plan(options: Mapping[str, Any], *, hosts: Sequence[str], limited: bool) -> dict[str, Any]:
@@ -36,9 +39,23 @@ def preview(
     if any(reply.get("rc") != 0 for reply in replies):
         lines = [f"{host} is finishing its active tasks. They cannot be counted because some workers did not reply."]
     else:
-        lines = [f"{host} is finishing {len(tasks)} {'task' if len(tasks) == 1 else 'tasks'}"]
+        lines = [f"{host} is finishing {counted(len(tasks), 'task')}"]
     lines += [f"  {task}" for task in tasks[:MOST_SHOWN]]
     consumed = {queue for worker in staying for queue in worker["queues"]}
     if alone := dict.fromkeys(queue for worker in workers for queue in worker["queues"] if queue not in consumed):
         lines.append(f"No other host consumes from {', '.join(alone)}. Tasks sent there will stay queued.")
     return {"text": "\n".join(lines)}
+
+
+def running_tasks(output: str, now: float) -> list[str]:
+    """Return a line for each task in the output of `celery inspect active --json`, the oldest first. `now` is a Unix time."""
+    try:
+        workers = json.loads(output)
+    except ValueError:
+        return []
+    running = []
+    for worker, tasks in workers.items():
+        for task in tasks:
+            seconds = now - float(task["time_start"] or now)
+            running.append((seconds, printable(task["name"], NAME_LENGTH), printable(worker, NAME_LENGTH)))
+    return [f"{name} for {seconds:.0f} s ({worker})" for seconds, name, worker in sorted(running, reverse=True)]

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from ..commands import command
-from ..reports.backups import redis_masters
+from .backup_reports import redis_masters
 
 Facts = Mapping[str, Any]
 

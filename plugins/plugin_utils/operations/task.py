@@ -7,8 +7,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ...module_utils.host.text import printable
-from ..reports.text import aligned
+from ...module_utils.host.text import aligned, printable
 from . import logs, on_call, runtime_command
 from .fleet import Call, Fleet, Host, Report, outage
 

@@ -11,7 +11,7 @@ from ...module_utils.releases.uninstall import KEY
 from ...module_utils.storage.stored_items import DEAD_LETTER, RESULT, UNACKNOWLEDGED
 from ..commands import command
 from ..identity.decision import shown
-from ..reports.stored_data import counted_items
+from ..stored_data import counted_items
 from .options import RefusedError
 
 Facts = Mapping[str, Any]

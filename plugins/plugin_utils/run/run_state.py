@@ -25,8 +25,13 @@ T = TypeVar("T")
 
 #: Playbooks that change no host. A run that ends in one of them leaves no record.
 CHECKS = {
-    PLAYBOOKS / f"{name}.yml"
-    for name in ("_groups", "_deployment_id", "_former_hosts", "_identity", "hosts", "preflight", "operations/deployed")
+    PLAYBOOKS / "stages/groups.yml",
+    PLAYBOOKS / "stages/deployment_id.yml",
+    PLAYBOOKS / "stages/former_hosts.yml",
+    PLAYBOOKS / "stages/identity.yml",
+    PLAYBOOKS / "hosts.yml",
+    PLAYBOOKS / "preflight.yml",
+    PLAYBOOKS / "operations/deployed.yml",
 }
 #: The callback is loaded. It writes BEGUN, CHANGED, RELEASES and OUTCOME, and acts on REFUSED and LOST.
 WATCHED = "watched"

@@ -9,12 +9,12 @@ from pathlib import Path
 from typing import Any
 
 from .. import paths
+from ..application.sources import application_source
 from ..inspection import database
 from ..inspection.importing import PLACEHOLDER
 from ..inventories.application_environment import PLAIN, SECRET, URL_LISTS
 from ..inventories.inventory_sources import text_of
 from ..inventories.yaml_values import Encrypted
-from ..values.sources import application_source
 from ..variable_names import PREFIX, all_options, has_alias
 from .stand_ins import LOOKUP, StandIns
 

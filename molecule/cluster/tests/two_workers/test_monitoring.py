@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.dashboards.pages import DASHBOARDS
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.monitoring.dashboards import DASHBOARDS
 
 from support.cluster import Cluster
 from support.nodes import Node, wait_for

@@ -10,8 +10,8 @@ from typing import Any, ClassVar
 from urllib.parse import quote, urlencode
 
 from ....module_utils.formats.receivers import Receiver
-from ...values.addresses import endpoint
-from ...values.containers import shell_exports
+from ...syntax.addresses import endpoint
+from ...syntax.containers import shell_exports
 from ..accounts import Login, of_purpose, shared_passwords
 from ..certificate_needs import address_on_host, presents_certificate
 from ..connections import CONNECTION_ORIGINS, Connection, Server, broker_aliases

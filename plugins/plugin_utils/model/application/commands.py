@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ...values.commands import commands_report
-from ...values.workers import pool_options
+from ...application.commands import commands_report
+from ...application.workers import pool_options
 from ..inputs import as_number
 from ..section import derived
 from .client import Connections

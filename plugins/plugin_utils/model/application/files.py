@@ -6,8 +6,8 @@ import os.path
 import re
 from dataclasses import dataclass
 
-from ...values.containers import volume_options
-from ...values.workers import release_search_path
+from ...application.workers import release_search_path
+from ...syntax.containers import volume_options
 from ..inputs import unique
 from ..section import derived
 from .client import Connections

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from ....module_utils.releases.release_history import release_id
-from ...values.sources import Source, application_source
+from ...application.sources import Source, application_source
 from ..inputs import UndefinedError, unique
 from ..section import derived
 from .fleet import Fleet

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from ...application.commands import shell_syntax
 from ...queues import queue_list
-from ...values.commands import shell_syntax
 from ..inputs import as_number
 from ..section import derived
 from .client import Connections

@@ -71,7 +71,7 @@ __site_collection: "{{ '.' | celery_platform.stack.collection_path }}"
 # The backups of Redis on the controller.
 __site_backup_catalog: "{{ lookup('celery_platform.stack._backups', __redis.backup_folder, recorded=__redis.backup_records,
   file=redis_restore_file | default(''), origin=redis_restore_origin | default('')) }}"
-# The characters that systemd refuses in an environment (plugins/plugin_utils/filters/escape.py, environment_file).
+# The characters that systemd refuses in an environment (plugins/plugin_utils/syntax/escape.py, environment_file).
 __site_refused_characters: '[\x00\ud800-\udfff\ufdd0-\ufdef\ufffe\uffff]'
 # The environment variables that override Celery's configuration (celery/app/utils.py and celery/app/base.py in 5.7.0).
 __site_celery_variables:

@@ -1,7 +1,0 @@
----
-# Sets __site_deployment, and stops the run if a host in the groups belongs to another deployment. Other hosts are not contacted.
-- name: Read the groups
-  import_playbook: _groups.yml
-
-- name: Check the deployment ID
-  import_playbook: _deployment_id.yml

@@ -1,1 +1,0 @@
-"""The dashboards, which Grafana and the bundled viewer display."""

@@ -1,0 +1,1 @@
+"""The dashboards, the runbooks' pages and the alerts' thresholds."""

@@ -1,0 +1,1 @@
+"""Writes values in the syntax of the programs that read them."""
