@@ -31,7 +31,7 @@ def make(*arguments: Any, **options: Any) -> testing.TestApp:
 
 def setup_worker(app: Celery, *arguments: Any) -> None:
     """Add the parts that only workers have."""
-    pools.install(app, in_force[app])
+    pools.install(app)
     bootstrap_worker.install_services(app, in_force[app])
     setup_plain_worker(app, *arguments)
 

@@ -97,7 +97,7 @@ def guarded(environment: Callable[..., None], monkeypatch: pytest.MonkeyPatch) -
         monkeypatch.setattr(owner, name, vars(owner)[name])
     monkeypatch.setattr(patching, "applied", set())
     environment()
-    daylight_saving.install(Celery(set_as_current=False), load_settings())
+    daylight_saving.install(load_settings())
 
 
 @pytest.fixture(params=["file", "redbeat"])
@@ -190,7 +190,7 @@ tzcrontab.datetime = Datetime
 schedulers.datetime = types.SimpleNamespace(datetime=Datetime, timedelta=datetime.timedelta)
 
 app = Celery("shop", broker="memory://")
-daylight_saving.install(app, load_settings())
+daylight_saving.install(load_settings())
 sent = {}
 for zone in ZONES:
     app = Celery("shop", broker="memory://")

@@ -122,7 +122,7 @@ def test_waiter_gets_a_result_that_only_the_new_primary_has(endpoint, monkeypatc
     monkeypatch.setattr(failover, "CHECK_INTERVAL", 0.1)
     reader, worker = (Celery(backend=endpoint.url, set_as_current=False) for _ in range(2))
     backports.install(reader, endpoint.settings)
-    redis_backend.install(reader, endpoint.settings)
+    redis_backend.install()
     worker.backend.store_result("one", None, "STARTED")
     with ThreadPoolExecutor() as pool:
         waiting = pool.submit(lambda: reader.AsyncResult("one").get(timeout=20))
@@ -134,7 +134,7 @@ def test_waiter_gets_a_result_that_only_the_new_primary_has(endpoint, monkeypatc
 
 def test_chord_counter_is_written_to_the_new_primary(endpoint):
     app = Celery(backend=endpoint.url, set_as_current=False)
-    redis_backend.install(app, endpoint.settings)
+    redis_backend.install()
     app.backend.get_state("opens a connection")
     endpoint.fail_over()
     app.backend.add_to_chord("group", None)
@@ -186,7 +186,7 @@ def test_worker_survives_and_no_good_task_fails(site, endpoint, transport, pool)
     site.set(broker_url=f"{endpoint.url}/0", result_backend=f"{endpoint.url}/1", queues='["default"]', redis_transport=transport)
     app, ran = site.producer(), site.folder / "ran"
     backports.install(app, endpoint.settings)
-    redis_backend.install(app, endpoint.settings)
+    redis_backend.install()
     with site.worker("--concurrency=3", f"--pool={pool}", "--without-mingle") as worker:
         sent = [app.send_task("work", (name, True)) for name in ("running", "bad")]
         wait_for("both to start", lambda: ran.exists() and len(ran.read_text().split()) == 2)

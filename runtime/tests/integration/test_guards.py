@@ -69,8 +69,11 @@ def settings(**values: Any) -> Settings:
 def guarded(**values: Any) -> Celery:
     app = Celery("shop", set_as_current=False)
     configuration.apply(app, settings(**values))
-    for part in (connections, outages, exits, transport, publishing):
-        part.install(app, settings(**values))
+    connections.install(app)
+    outages.install(app)
+    exits.install(app)
+    transport.install(app, settings(**values))
+    publishing.install(app, settings(**values))
     return app
 
 

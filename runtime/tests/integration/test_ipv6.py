@@ -76,5 +76,5 @@ def test_redbeat_reaches_its_schedule_by_ipv6(environment: Callable[..., None], 
             app = Celery("shop", set_as_current=False)
             settings = load_settings()
             configuration.apply(app, settings)
-            ticks.install(app, settings)
+            ticks.install(app)
             assert redbeat.schedulers.get_redis(app).ping()

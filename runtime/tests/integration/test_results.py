@@ -13,7 +13,6 @@ from celery.exceptions import ChordError
 
 from celery_platform._compat import backports
 from celery_platform._results import redis_backend, retries
-from celery_platform.settings import Settings
 from support.brokers import lasting_redis
 from support.sentinels import MASTER, Servers
 from support.sites import Site, free_port, wait_for
@@ -103,7 +102,7 @@ def test_a_result_goes_to_the_master_that_sentinel_names(tmp_path: Path) -> None
         sentinel = servers.client(port := servers.sentinel(before))
         app = Celery(backend=f"sentinel://127.0.0.1:{port}/1", set_as_current=False)
         app.conf.result_backend_transport_options = {"master_name": MASTER}
-        retries.install(app, Settings(application="shop", broker_url="redis://127.0.0.1"))
+        retries.install(app)
         signals.worker_process_init.send(None)
         app.backend.store_result("one", 7, "SUCCESS")
         servers.client(before).config_set("min-replicas-to-write", 1)
@@ -137,7 +136,7 @@ def test_pool_process_stores_results_after_the_old_master_stops_answering(site, 
 
 def test_a_result_that_is_stored_while_its_reader_connects_anew_is_read(redis_url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     reader, worker = (Celery(backend=f"{redis_url}/1", set_as_current=False) for _ in range(2))
-    redis_backend.install(reader, Settings(application="shop", broker_url=redis_url))
+    redis_backend.install()
     awaited = reader.AsyncResult("one")
     backend = reader.backend
     backend.add_pending_result(awaited)
@@ -159,7 +158,7 @@ def test_a_result_that_is_stored_while_its_reader_connects_anew_is_read(redis_ur
 def reader(redis_url: str) -> Celery:
     app = Celery(broker="memory://", backend=f"{redis_url}/1", set_as_current=False)
     backports.defer_unsubscribe()
-    redis_backend.install(app, Settings(application="shop", broker_url=redis_url))
+    redis_backend.install()
     return app
 
 

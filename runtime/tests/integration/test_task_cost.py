@@ -17,7 +17,6 @@ from kombu import Connection
 from celery_platform._brokers.redis import consuming, message, transport
 from celery_platform._observability.logs import handlers
 from celery_platform._results import conditional, redis_backend
-from celery_platform.settings import Settings
 from support.sentinels import MASTER, Servers
 from support.sites import Site, wait_for
 
@@ -68,7 +67,7 @@ def test_pool_process_starts_lean_and_stores_each_state_with_one_command(site: S
 def backend(redis_url: str, monkeypatch: pytest.MonkeyPatch) -> conditional.ConditionalBackend:
     """Return a result backend as a pool process has it."""
     app = Celery(backend=f"{redis_url}/1", set_as_current=False)
-    redis_backend.install(app, Settings(application="shop", broker_url="redis://127.0.0.1"))
+    redis_backend.install()
     monkeypatch.setattr(conditional, "_in_worker", True)
     app.backend.keep_connection()
     app.backend.store_result("warm-up", None, states.SUCCESS)

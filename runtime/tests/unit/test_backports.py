@@ -38,8 +38,8 @@ def test_retry_settings_of_the_application_are_kept(own, expected):
 
 def test_chords_are_extended_once_per_process():
     app = Celery(backend="redis://127.0.0.1:1", set_as_current=False)
-    chords.install(app, None)
-    chords.install(app, None)
+    chords.install()
+    chords.install()
     assert type(app.backend).__mro__.count(chords.ChordBackend) == 1
 
 

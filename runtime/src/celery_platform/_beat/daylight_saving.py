@@ -13,7 +13,7 @@ from datetime import UTC, datetime, timedelta
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any
 
-from celery import Celery, signals
+from celery import signals
 from celery.schedules import crontab, schedule
 from celery.utils.time import timezone
 
@@ -31,7 +31,7 @@ MINUTE = timedelta(minutes=1)
 LOOKAHEAD = timedelta(hours=25)
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install(settings: Settings) -> None:
     """Patch the schedules of this process. RedBeat is patched too if a supported version is installed and the deployment has a Redis."""
     patches.CRONTAB_ESTIMATE.apply(_across_changes)
     patches.INTERVAL_ESTIMATE.apply(_in_real_time)

@@ -8,7 +8,6 @@ from collections.abc import Callable
 from importlib.util import find_spec
 from typing import Any
 
-from celery import Celery
 from redis.exceptions import NoPermissionError
 
 from celery_platform._beat import daylight_saving
@@ -17,10 +16,10 @@ from celery_platform.exceptions import UnsupportedVersion
 from celery_platform.settings import Settings
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install(settings: Settings) -> None:
     """Extend RedBeat's Redis client, if RedBeat is installed and the deployment has a Redis."""
     # Saving an entry computes its next run, which must agree with beat's calculation.
-    correct_schedules = functools.cache(lambda: daylight_saving.install(app, settings))
+    correct_schedules = functools.cache(lambda: daylight_saving.install(settings))
 
     def extend(base: Any) -> type:
         class Client(base):

@@ -21,7 +21,6 @@ from celery_platform._brokers import publishing, writes
 from celery_platform._compat.conf import is_set
 from celery_platform._core import patches
 from celery_platform._core.constants import RETRY_ONCE
-from celery_platform.settings import Settings
 
 if TYPE_CHECKING:
     from celery.beat import Service
@@ -59,7 +58,7 @@ def _scheduler_class(name: type | str) -> Any:
         return scheduler_mixins.resolve(name)
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install(app: Celery) -> None:
     """Make beat publish `beat-tick` events, and warn at start if its scheduler is overridden."""
     patches.SCHEDULER_TICK.require()
     ticked = threading.Event()

@@ -41,4 +41,4 @@ def install(app: Celery, settings: Settings) -> None:
     """Set up the connections of a configured application, and limit the size of the messages that it decompresses."""
     startup.install_connections(app, settings)
     admission.install(app, settings)
-    compression.install(app, settings)
+    compression.install(app)

@@ -22,7 +22,6 @@ from celery_platform._bootstrap import diagnostics
 from celery_platform._compat.conf import is_set, put
 from celery_platform._core import monkey
 from celery_platform.exceptions import BadApplication
-from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.pools")
 
@@ -39,7 +38,7 @@ FIX = "Set worker_pool to prefork, threads, solo or gevent, or set celery_worker
 NO_EVENTLET = "the eventlet pool is not supported; use the gevent pool, which runs the same kind of tasks"
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install(app: Celery) -> None:
     """Choose the pool of a worker. Does not return if the process restarts itself for gevent.
 
     Raises:

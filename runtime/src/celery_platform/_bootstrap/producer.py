@@ -142,7 +142,7 @@ def install(app: Celery, settings: Settings) -> None:
     compression.limit_result_size()
     startup.install_client(app, settings)
     producer_control.install(app, settings)
-    producer_access.install(app, settings)
+    producer_access.install(settings)
 
 
 def with_producer_defaults(settings: Settings) -> Settings:

@@ -17,9 +17,9 @@ from celery_platform.settings import Settings
 
 def install_connections(app: Celery, settings: Settings) -> None:
     """Set up the broker connections of a configured application. Every role needs this."""
-    connections.install(app, settings)
+    connections.install(app)
     failover.install(app, settings)
-    outages.install(app, settings)
+    outages.install(app)
     rabbitmq_transport.install(app, settings)
     redis_transport.install(app, settings)
     # The innermost layer of send_task, so that the publish timeout covers no other layer's work.
@@ -30,16 +30,16 @@ def install_client(app: Celery, settings: Settings) -> None:
     """Set up a configured application to send tasks and read results, as producers and workers do."""
     backports.install(app, settings)
     # Producers need this for eager tasks.
-    coroutines.install(app, settings)
+    coroutines.install(app)
     install_connections(app, settings)
     app_routing.install(app, settings)
     # The outermost layer of send_task, because it bypasses the others.
     other_brokers.install(app, settings)
     other_serializers.install(app, settings)
     encryption.install(app, settings)
-    chords.install(app, settings)
-    redis_backend.install(app, settings)
-    reuse.install(app, settings)
+    chords.install()
+    redis_backend.install()
+    reuse.install(app)
     if settings.coalesce:
         # It imports parts of the worker, which other producers do not need.
         from celery_platform._resilience import coalescing

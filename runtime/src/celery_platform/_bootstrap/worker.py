@@ -72,7 +72,7 @@ def load_worker(on_configured: Callable[[Celery], object] = lambda _: None) -> C
 def install(app: Celery, settings: Settings) -> None:
     """Add all behaviour of a worker and of beat to a configured application."""
     # First, because it may restart the process so that gevent can patch it.
-    pools.install(app, settings)
+    pools.install(app)
     startup.install_client(app, settings)
     install_services(app, settings)
 
@@ -83,7 +83,7 @@ def install_services(app: Celery, settings: Settings) -> None:
     _install_control(app, settings)
     _install_observability(app, settings)
     # After alerts, so that it wraps their request mixin, which reads the verdict.
-    verdicts.install(app, settings)
+    verdicts.install()
     # After verdicts, so that a verdict names the exception that Celery receives.
     exits.fail_on_memory_error()
     _install_beat(app, settings)
@@ -94,14 +94,14 @@ def _install_execution(app: Celery, settings: Settings) -> None:
     # Before the steps that read the worker's prefetch limit.
     strategies.install(app, settings)
     outages.declare_delays_once()
-    gevent_pool.install(app, settings)
-    keepalive.install(app, settings)
-    prefork.install(app, settings)
-    subprocesses.install(app, settings)
+    gevent_pool.install(app)
+    keepalive.install(app)
+    prefork.install()
+    subprocesses.install(app)
     dispatched.keep_running_tasks()
-    discarding.install(app, settings)
-    shared_memory.install(app, settings)
-    timers.install(app, settings)
+    discarding.install(app)
+    shared_memory.install()
+    timers.install()
     admission.install(app, settings)
     batching.install(app, settings)
     pausing.install(app, settings)
@@ -110,18 +110,18 @@ def _install_execution(app: Celery, settings: Settings) -> None:
     time_limits.install(app, settings)
     # After time_limits, because it asks systemd for as much time to stop as the worker's final limit.
     watchdog.install(app, settings)
-    compression.install(app, settings)
+    compression.install(app)
     consumer.install(app, settings)
     holding.install(app, settings)
-    exits.install(app, settings)
+    exits.install(app)
     protection.install(app, settings)
-    conditional.install(app, settings)
-    unstored.install(app, settings)
-    late_writes.install(app, settings)
-    deferred.install(app, settings)
+    conditional.install(app)
+    unstored.install()
+    late_writes.install()
+    deferred.install(app)
     started.install(app, settings)
     # After started, so that the first task of a thread does not wait for the backend to store STARTED.
-    retries.install(app, settings)
+    retries.install(app)
 
 
 def _install_control(app: Celery, settings: Settings) -> None:
@@ -129,28 +129,28 @@ def _install_control(app: Celery, settings: Settings) -> None:
     scheduled_replies.install(app, settings)
     reply_masking.install(app, settings)
     authorization.install(app, settings)
-    revokes.install(app, settings)
-    ping.install(app, settings)
+    revokes.install()
+    ping.install(app)
 
 
 def _install_observability(app: Celery, settings: Settings) -> None:
     records.install(app, settings)
-    printing.install(app, settings)
+    printing.install(app)
     # After records, whose mask its handlers use.
     destinations.install(app, settings)
-    stacks.install(app, settings)
+    stacks.install()
     delay_probes.install(app, settings)
-    event_receivers.install(app, settings)
+    event_receivers.install(settings)
     run_recorder.install(app, settings)
-    task_events.install(app, settings)
-    telemetry.install(app, settings)
+    task_events.install(app)
+    telemetry.install()
     # After task_events, so that it sees a failure before its event is shortened or dropped as a duplicate.
     alerts.install(app, settings)
 
 
 def _install_beat(app: Celery, settings: Settings) -> None:
     beat_service.install(app, settings)
-    ticks.install(app, settings)
+    ticks.install(app)
     tracking.install(app, settings)
     # After watchdog and ticks: its beat_init receiver blocks a standby until it gets RedBeat's lock.
-    daylight_saving.install(app, settings)
+    daylight_saving.install(settings)

@@ -16,12 +16,11 @@ from redis.exceptions import BusyLoadingError
 from celery_platform._brokers.errors import is_permanent
 from celery_platform._compat import extensions
 from celery_platform._core import patches, patching, task_signals
-from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.guards")
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install(app: Celery) -> None:
     """Make an application wait for a busy Redis, and buffer its events during an outage."""
     retry_busy_redis()
     buffer_events(app)

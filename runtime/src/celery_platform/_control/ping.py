@@ -16,7 +16,6 @@ from kombu.exceptions import OperationalError
 from celery_platform._brokers.errors import OutcomeUnknown
 from celery_platform._core.constants import PING
 from celery_platform._observability import run_summary
-from celery_platform.settings import Settings
 
 #: Seconds between two polls for results.
 POLL_INTERVAL = 0.005
@@ -48,7 +47,7 @@ class UntestedPing(PingResult):
     """The outcome for a worker that has neither completed a run nor failed, because its tasks take longer than the test."""
 
 
-def install(app: Celery, _: Settings) -> None:
+def install(app: Celery) -> None:
     """Register the ping task with an application."""
 
     # The application's own base class could have side effects. Celery's decorator is untyped.

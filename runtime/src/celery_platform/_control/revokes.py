@@ -22,14 +22,13 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 from uuid import UUID
 
-from celery import Celery, signals
+from celery import signals
 from celery.worker import control, state
 from kombu.utils import json
 from kombu.utils.functional import maybe_list
 
 from celery_platform._core import patches
 from celery_platform._core.messages import MALFORMED_ERRORS
-from celery_platform.settings import Settings
 
 if TYPE_CHECKING:
     from celery.worker.consumer import Consumer
@@ -99,7 +98,7 @@ def stamp_pairs(headers: Any) -> list[Any]:
     return [[header, stamp] for header, stamps in mapping.items() for stamp in maybe_list(stamps) or ()]
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install() -> None:
     """Make the worker of this process persist its revokes, and fetch those of other workers."""
     patches.MINGLE_SYNC.apply(lambda _: fetch_revokes)
     directory = os.environ.get("STATE_DIRECTORY", "").partition(":")[0]

@@ -24,7 +24,6 @@ from celery_platform._compat import tracer
 from celery_platform._core import patches
 from celery_platform._execution import event_loops
 from celery_platform.exceptions import TaskNotRun
-from celery_platform.settings import Settings
 
 if TYPE_CHECKING:
     from celery.canvas import Signature
@@ -41,7 +40,7 @@ _stacks: ContextVar[dict[int, list[Any]] | None] = ContextVar("celery_platform_s
 _discarded: ContextVar[list[CodeType] | None] = ContextVar("celery_platform_discarded", default=None)
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install(app: Celery) -> None:
     """Await the coroutines of an application's tasks, in workers and in eager calls."""
     tracer.wrap_all(app, _awaiting)
     patches.ERRBACK_CALL.apply(_awaiting_errbacks)

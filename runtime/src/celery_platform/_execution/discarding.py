@@ -8,13 +8,12 @@ from typing import TYPE_CHECKING
 from celery import Celery, bootsteps
 
 from celery_platform._core import patches
-from celery_platform.settings import Settings
 
 if TYPE_CHECKING:
     from celery.worker import WorkController
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install(app: Celery) -> None:
     """Make an application's workers discard tasks in a loop instead of recursively.
 
     Raises:

@@ -15,13 +15,12 @@ from celery_platform._compat import extensions, tracer
 from celery_platform._core import task_signals
 from celery_platform._core.outcomes import exception_of
 from celery_platform.exceptions import TaskExited
-from celery_platform.settings import Settings
 
 #: Packages whose pools stop a task with their own exception, at a time limit or when it is revoked.
 GREEN_PACKAGES = frozenset({"gevent", "eventlet", "greenlet"})
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install(app: Celery) -> None:
     """Apply `fail_on_exit` when a worker starts: all tasks are registered by then, and the pool has not started."""
     signals.worker_init.connect(lambda **_: fail_on_exit(app), weak=False)
 

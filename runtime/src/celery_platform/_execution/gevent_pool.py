@@ -26,7 +26,6 @@ from kombu.utils import eventio
 
 from celery_platform._compat import extensions
 from celery_platform._core import monkey, patches
-from celery_platform.settings import Settings
 
 if TYPE_CHECKING:
     from celery.worker.consumer import Consumer
@@ -53,7 +52,7 @@ def is_gevent(pool: type) -> bool:
     return any(base.__module__ == "celery.concurrency.gevent" for base in pool.__mro__)
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install(app: Celery) -> None:
     """Prepare the workers of an application for the gevent pool. Has no effect in a process that gevent has not patched."""
     if monkey.PATCHED_AT_START != "gevent":
         return

@@ -25,7 +25,6 @@ from celery_platform._brokers.redis.leases import Leases
 from celery_platform._compat import extensions
 from celery_platform._core import monkey
 from celery_platform._execution.gevent_pool import is_gevent
-from celery_platform.settings import Settings
 
 if TYPE_CHECKING:
     from celery.worker.consumer import Consumer
@@ -36,7 +35,7 @@ INTERVAL = 0.5
 HEARTBEAT = b"\x08\x00\x00\x00\x00\x00\x00\xce"
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install(app: Celery) -> None:
     """Add the thread to the workers of an application that need it."""
     extensions.add("pool", _BlockingPool, app)
     extensions.add("consumer", _EventConnection, app)

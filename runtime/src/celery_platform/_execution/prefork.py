@@ -9,14 +9,12 @@ from typing import Any
 
 from billiard.pool import SIG_SOFT_TIMEOUT, soft_timeout_sighandler
 from billiard.process import BaseProcess
-from celery import Celery
 from celery.concurrency import asynpool
 from kombu.asynchronous.hub import Hub
 
 from celery_platform._compat import extensions
 from celery_platform._core import patching, task_signals
 from celery_platform._execution import subprocesses
-from celery_platform.settings import Settings
 
 #: Seconds between checks for the exit of a process, and their number. Together they cover Celery's own check, every 5 seconds.
 EXIT_CHECK_INTERVAL, EXIT_CHECKS = 0.1, 50
@@ -24,7 +22,7 @@ EXIT_CHECK_INTERVAL, EXIT_CHECKS = 0.1, 50
 READ_CHECK_INTERVAL, READ_CHECKS = 0.002, 50
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install() -> None:
     """Extend the prefork pools of this process.
 
     Raises:

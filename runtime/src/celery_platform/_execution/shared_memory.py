@@ -13,18 +13,16 @@ import gc
 import sys
 from collections.abc import Callable
 
-from celery import Celery
 from celery.concurrency import asynpool
 
 from celery_platform._compat import extensions
 from celery_platform._core import patches, patching
-from celery_platform.settings import Settings
 
 #: The option of prctl(2) that sets the signal for the death of the parent.
 PR_SET_PDEATHSIG = 1
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install() -> None:
     """Make the prefork pools of this process freeze its objects before the first fork.
 
     Raises:

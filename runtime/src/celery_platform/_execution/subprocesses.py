@@ -30,7 +30,6 @@ from celery.worker.request import Request
 
 from celery_platform._compat import extensions
 from celery_platform._core import patching
-from celery_platform.settings import Settings
 
 if TYPE_CHECKING:
     from celery.worker.consumer import Consumer
@@ -58,7 +57,7 @@ MAX_SEARCHES = 10
 _killing = threading.Lock()
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install(app: Celery) -> None:
     """Extend the prefork pools of this process.
 
     Raises:

@@ -8,19 +8,17 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from celery import Celery
 from celery.concurrency import asynpool
 from kombu.asynchronous.hub import Hub
 from kombu.asynchronous.timer import Timer
 
 from celery_platform._compat import extensions
-from celery_platform.settings import Settings
 
 #: The lowest number of finished tasks between two purges.
 PURGE_INTERVAL = 200
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install() -> None:
     """Make the prefork pools of this process purge cancelled timers."""
     extensions.add("process_pool", _Purging)
 

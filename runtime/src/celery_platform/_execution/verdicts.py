@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 from billiard.einfo import ExceptionInfo
-from celery import Celery, Task, signals
+from celery import Task, signals
 from celery.exceptions import Ignore, Retry, TimeLimitExceeded
 from celery.worker import state
 from celery.worker.request import Request
@@ -17,10 +17,9 @@ from celery_platform._core import outcomes
 from celery_platform._core.constants import IGNORED_EVENT, REPLACED_EVENT
 from celery_platform._core.outcomes import Outcome, Verdict
 from celery_platform._observability.run_recorder import note_run
-from celery_platform.settings import Settings
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install() -> None:
     """Make the workers of this process record verdicts, and report them in events."""
     extensions.add("request", _JudgedRequest)
     signals.task_retry.connect(_on_retry, weak=False)

@@ -7,7 +7,7 @@ import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from celery import Celery, signals
+from celery import signals
 from celery.worker.consumer.gossip import Gossip
 
 from celery_platform._core import patches
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("celery_platform.events")
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install(settings: Settings) -> None:
     """Disable gossip unless the settings enable it. With gossip, workers handle only validated events.
 
     Workers never hold elections, because the winner runs a task that an event names.

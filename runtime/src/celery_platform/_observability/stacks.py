@@ -18,14 +18,13 @@ import traceback
 from pathlib import Path
 from typing import Any
 
-from celery import Celery, signals
+from celery import signals
 from celery.app.task import Context
 from celery.worker.request import Request
 
 from celery_platform._compat import extensions
 from celery_platform._core import monkey
 from celery_platform._observability.logs.records import task_fields
-from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.stacks")
 
@@ -77,7 +76,7 @@ def _stack_of_timeout() -> str:
     return "".join(traceback.format_list(frames[start:])).rstrip()
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install() -> None:
     """Log stacks at time limits if this process becomes a worker."""
     signals.celeryd_init.connect(log_stacks, weak=False)
 

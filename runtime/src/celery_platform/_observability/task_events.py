@@ -11,7 +11,6 @@ from celery.worker.request import Request
 from celery_platform._compat import extensions
 from celery_platform._compat.delayed_delivery import DELAY_PREFIX
 from celery_platform._core.messages import MAX_ERROR_LENGTH, MAX_TRACEBACK_LENGTH, shortened
-from celery_platform.settings import Settings
 
 if TYPE_CHECKING:
     from celery.worker.consumer import Consumer
@@ -24,7 +23,7 @@ BATCH_SIZE = 250
 LARGE_EVENT = 4000
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install(app: Celery) -> None:
     """Extend and batch the task events of an application's workers."""
     add_name_and_queue()
     app.steps["consumer"].add(EventBatches)

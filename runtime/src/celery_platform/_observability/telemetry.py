@@ -9,9 +9,7 @@ from __future__ import annotations
 import sys
 import threading
 
-from celery import Celery, signals
-
-from celery_platform.settings import Settings
+from celery import signals
 
 #: The function that returns the provider, for each OpenTelemetry module that an application may import.
 PROVIDERS = {"opentelemetry.trace": "get_tracer_provider", "opentelemetry.metrics": "get_meter_provider"}
@@ -30,6 +28,6 @@ def _flush(**_: object) -> None:
         thread.join(FLUSH_TIMEOUT / len(threads))
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install() -> None:
     """Flush OpenTelemetry data whenever a process of a worker's pool exits."""
     signals.worker_process_shutdown.connect(_flush, weak=False)

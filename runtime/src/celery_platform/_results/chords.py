@@ -23,7 +23,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from celery import Celery, maybe_signature, states
+from celery import maybe_signature, states
 from celery.app.task import Context
 from celery.backends.redis import RedisBackend
 from celery.exceptions import ChordError
@@ -33,7 +33,6 @@ from celery_platform._brokers.errors import is_transient_write_error
 from celery_platform._brokers.redis.failover import Demoted
 from celery_platform._compat import extensions
 from celery_platform._core import task_signals
-from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.chords")
 
@@ -48,7 +47,7 @@ COUNT_RETRIES = 4
 HAS_CHORD_EXPIRES = hasattr(RedisBackend, "chord_expires")
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install() -> None:
     """Extend the chord handling of this process's Redis result backends. Other backends are not affected."""
     extensions.add("backend", ChordBackend)
 

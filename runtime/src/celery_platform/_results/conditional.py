@@ -24,7 +24,6 @@ from celery_platform._brokers.redis.failover import ensure_connected
 from celery_platform._brokers.redis.lua import Script
 from celery_platform._serialization.keyring import RESULT, bound_to
 from celery_platform._serialization.result_binding import BindingBackend
-from celery_platform.settings import Settings
 
 STORE_STATE = Script("store_state")
 #: Bytes above which copying a state through Lua costs Redis more than the saved round trip.
@@ -37,7 +36,7 @@ BYPASSED = frozenset(
 _in_worker = False
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install(app: Celery) -> None:
     """Make the result backends of a worker use the script."""
 
     def in_worker(**_: object) -> None:

@@ -27,7 +27,6 @@ from celery_platform._compat import extensions
 from celery_platform._core import patching
 from celery_platform._results import late_writes
 from celery_platform._results.retries import close_django_connections, has_lost_database, is_read_only
-from celery_platform.settings import Settings
 
 if TYPE_CHECKING:
     from celery.worker.consumer import Consumer
@@ -186,7 +185,7 @@ class _Flush(bootsteps.StartStopStep):
             self._ticks.cancel()
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install(app: Celery) -> None:
     """Make the worker of this process defer the states that its main process cannot store.
 
     Raises:

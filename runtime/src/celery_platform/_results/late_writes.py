@@ -13,11 +13,10 @@ from contextvars import ContextVar
 from datetime import UTC, datetime
 from typing import Any
 
-from celery import Celery, states
+from celery import states
 
 from celery_platform._compat import extensions
 from celery_platform._core.context import assigned
-from celery_platform.settings import Settings
 
 #: Seconds by which another host's clock may be ahead. A stored date beyond that is in an unknown time zone, and proves nothing.
 MAX_CLOCK_SKEW = 60
@@ -25,7 +24,7 @@ MAX_CLOCK_SKEW = 60
 _due: ContextVar[float | None] = ContextVar("late_write_due", default=None)
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install() -> None:
     """Extend the result backends of this process."""
     extensions.add("backend", _OrderedBackend)
 

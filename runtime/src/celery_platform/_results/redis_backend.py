@@ -9,7 +9,7 @@ from contextvars import ContextVar
 from functools import partial
 from typing import Any
 
-from celery import Celery, states
+from celery import states
 from celery.backends.redis import RedisBackend, ResultConsumer
 from kombu.utils.encoding import bytes_to_str, ensure_bytes
 from redis.exceptions import OutOfMemoryError, ResponseError
@@ -21,14 +21,13 @@ from celery_platform._core import patching
 from celery_platform._core.messages import MAX_ERROR_LENGTH, MAX_TRACEBACK_LENGTH, shortened
 from celery_platform._results.conditional import ConditionalBackend
 from celery_platform._results.subscriptions import LazyBackend, LazyResultConsumer
-from celery_platform.settings import Settings
 
 #: Characters of the error message, and of the traceback, that are kept when Redis has no room for a whole failure.
 BRIEF_LENGTH = 300
 _storing_failure = ContextVar("storing_failure", default=False)
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install() -> None:
     """Extend the Redis result backends of this process.
 
     Raises:

@@ -17,7 +17,6 @@ from celery_platform._brokers.errors import is_transient_write_error
 from celery_platform._compat.conf import is_set
 from celery_platform._core import patches
 from celery_platform._core.context import assigned
-from celery_platform.settings import Settings
 
 if TYPE_CHECKING:
     from celery.backends.base import Backend
@@ -30,7 +29,7 @@ READ_ONLY_SQLSTATE, READ_ONLY_NUMBERS = "25006", (1290, 1792, 1836)
 _retries_allowed = ContextVar("result_retries_allowed", default=True)
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install(app: Celery) -> None:
     """Enable retries on the backend objects that running tasks use.
 
     A worker's consumer must not block, and neither must a client that reads a result. Each thread has its own backend object, unless the

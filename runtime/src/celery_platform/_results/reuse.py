@@ -15,14 +15,13 @@ from celery import Celery
 
 from celery_platform._core import patches
 from celery_platform._results.subscriptions import LazyBackend
-from celery_platform.settings import Settings
 
 
 class _Lifetime:
     """Stored in a thread's local data, so that it is destroyed when the thread ends."""
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install(app: Celery) -> None:
     """Make an application reuse its Redis result backends."""
     create = app._get_backend
     # By process ID and URL: a fork inherits the lists, and an application may change its backend.

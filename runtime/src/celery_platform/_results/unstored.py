@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from typing import Any
 
-from celery import Celery, states
+from celery import states
 from celery.backends.base import Backend
 from celery.exceptions import BackendError, BackendStoreError, SoftTimeLimitExceeded
 from kombu.exceptions import EncodeError
@@ -21,12 +21,11 @@ from celery_platform._compat import extensions
 from celery_platform._core import task_signals
 from celery_platform._results import deferred
 from celery_platform._results.retries import has_lost_database, no_retries
-from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.deliveries")
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install() -> None:
     """Extend the result backends of this process."""
     extensions.add("backend", _TolerantBackend)
 

@@ -20,7 +20,6 @@ from celery import Celery
 from kombu import compression
 
 from celery_platform._core import patches
-from celery_platform.settings import Settings
 
 #: Untyped access to kombu's codec registry, and to the optional codec packages that it imported.
 _kombu: Any = compression
@@ -35,7 +34,7 @@ MAX_CODEC_MEMORY = 2**27
 _apps: WeakSet[Celery] = WeakSet()
 
 
-def install(app: Celery, _: Settings) -> None:
+def install(app: Celery) -> None:
     """Limit decompression in this process. It affects every application in the process, so call it only in the deployment's services."""
     _apps.add(app)
     patches.MESSAGE_DECOMPRESS.apply(lambda _: _decompress_message)

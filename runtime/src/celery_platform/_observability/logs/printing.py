@@ -12,7 +12,6 @@ from celery.utils import log
 from kombu.utils.encoding import safe_str
 
 from celery_platform._compat import extensions
-from celery_platform.settings import Settings
 
 #: Characters after which a line without a newline is logged.
 MAX_PARTIAL_LINE = 10_000
@@ -20,7 +19,7 @@ MAX_PARTIAL_LINE = 10_000
 _thread = threading.local()
 
 
-def install(app: Celery, settings: Settings) -> None:
+def install(app: Celery) -> None:
     """Buffer the redirected standard output and standard error of an application's services by line."""
     extensions.extend_logging(app, _LineBufferedLogging)
     signals.task_postrun.connect(_flush_all, weak=False)
