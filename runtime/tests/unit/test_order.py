@@ -9,7 +9,7 @@ from unittest import mock
 import pytest
 from hypothesis import HealthCheck, Phase, given, settings, strategies
 
-from celery_platform._brokers.lanes import DUE, Lane, Lanes, Position
+from celery_platform._brokers.lanes import DUE, EmptyLanes, Lane, Position
 from celery_platform._resilience import admission
 from celery_platform._resilience.capacity import Permit, Refusal
 from celery_platform._resilience.gates import Gate
@@ -30,7 +30,7 @@ def position(job):
     return Position(DUE if job.countdown else job.priority, since=job.due + job.number / 2**20)
 
 
-class Worker(Lanes):
+class Worker(EmptyLanes):
     """Runs a workload, and stands in for the lanes and the capacity. `check` sees each decision: a job, or None for an idle process."""
 
     def __init__(self, jobs, size, interval=1, rotates=True, check=lambda worker, job: None):

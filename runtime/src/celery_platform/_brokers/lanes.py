@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import math
 import re
+from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, NamedTuple
@@ -67,11 +68,8 @@ class Lifetime(NamedTuple):
             return cls(str(headers.get("id")))
 
 
-class Lanes:
-    """A worker's access to the lanes. Methods raise the errors of kombu and its drivers.
-
-    This class suits a broker without storage (memory://), whose lanes stay empty because tasks wait in the worker.
-    """
+class Lanes(ABC):
+    """A worker's access to the lanes. Methods raise the errors of kombu and its drivers."""
 
     #: The store through which `hold` publishes, for `windowed`.
     store: Any = None
@@ -80,31 +78,63 @@ class Lanes:
         #: The lanes that had tasks when they were last seen, each with the `Position.since` of its first task, or an earlier time.
         self.occupied: dict[Lane, float] = {}
 
+    @abstractmethod
     def key(self, task: str) -> str:
         """Return the key of a task name's lanes."""
-        return task
 
+    @abstractmethod
     def refresh(self, queues: Sequence[str]) -> None:
         """Update `occupied` with the changes of other clients."""
 
+    @abstractmethod
     def position(self, message: Any, since: float) -> Position:
         """Return the position of a message that arrived at the Unix time `since`."""
-        return Position(since=since)
 
     def front(self, lane: Lane) -> Position:
         """Return the position of the first task of an occupied lane."""
         return Position(lane.priority, since=self.occupied[lane])
 
+    @abstractmethod
     def hold(self, message: Any, queue: str, task: str, since: float) -> None:
         """Put a message that has waited since the Unix time `since` into its lane. The caller acknowledges it."""
-        raise TypeError("This broker cannot hold tasks")
 
+    @abstractmethod
     def peek(self, lane: Lane) -> Lifetime:
         """Describe the first task of an occupied lane, if the broker can show it."""
-        return Lifetime()
 
+    @abstractmethod
     def take(self, lane: Lane) -> Any:
         """Return a lane's first message as an unacknowledged delivery from its queue, or None if the lane is empty."""
 
+    @abstractmethod
     def close(self) -> None:
-        """Close any connection of this object."""
+        """Close any connection that this object has opened."""
+
+
+class EmptyLanes(Lanes):
+    """The lanes of a broker without storage (memory://). They stay empty, because tasks wait in the worker."""
+
+    def key(self, task: str) -> str:
+        """Return the task name itself."""
+        return task
+
+    def refresh(self, queues: Sequence[str]) -> None:
+        """Leave `occupied` empty, because no client can hold a task."""
+
+    def position(self, message: Any, since: float) -> Position:
+        """Order messages by their arrival alone."""
+        return Position(since=since)
+
+    def hold(self, message: Any, queue: str, task: str, since: float) -> None:
+        """Raise TypeError."""
+        raise TypeError("This broker cannot hold tasks")
+
+    def peek(self, lane: Lane) -> Lifetime:
+        """Return a lifetime without an ID or an expiry."""
+        return Lifetime()
+
+    def take(self, lane: Lane) -> None:
+        """Return None, because every lane is empty."""
+
+    def close(self) -> None:
+        """Do nothing, because there is no connection."""

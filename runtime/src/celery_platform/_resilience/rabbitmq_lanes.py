@@ -192,6 +192,10 @@ class RabbitLanes(Lanes):
             # RabbitMQ has cancelled the channel's consumers, so the worker must reconnect.
             raise RecoverableConnectionError(f"Cannot fetch a held task: {error}") from error
 
+    def peek(self, lane: Lane) -> Lifetime:
+        """Return a lifetime without an ID or an expiry, because RabbitMQ cannot show a message."""
+        return Lifetime()
+
     def take(self, lane: Lane) -> Any:
         """See Lanes."""
         # The lane stays occupied meanwhile, because py-amqp delivers later tasks while it waits for the reply.

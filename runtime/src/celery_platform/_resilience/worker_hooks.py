@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from celery import Celery, bootsteps
 
-from celery_platform._brokers.lanes import Lanes, task_of
+from celery_platform._brokers.lanes import EmptyLanes, task_of
 from celery_platform._compat import extensions
 from celery_platform._resilience.capacity import Capacity
 from celery_platform._resilience.dispatcher import Dispatcher
@@ -49,7 +49,9 @@ class _Step(bootsteps.StartStopStep):
         if self.settings.uses_rabbitmq:
             intervals = {name: gate.interval(self.settings) for name, gate in self.gates.items()}
             return RabbitIntake(consumer, RabbitLanes(consumer.app, consumer.task_consumer.channel, intervals))
-        return RedisIntake(consumer, self.dispatcher.room) if self.settings.uses_redis_broker else Intake(consumer, Lanes())
+        if self.settings.uses_redis_broker:
+            return RedisIntake(consumer, self.dispatcher.room)
+        return Intake(consumer, EmptyLanes())
 
     def start(self, consumer: Consumer) -> None:
         self.dispatcher.start(self._intake(consumer))

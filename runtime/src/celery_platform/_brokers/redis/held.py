@@ -145,3 +145,6 @@ class RedisLanes(Lanes):
         finally:
             channel._claimed = None
         return message
+
+    def close(self) -> None:
+        """Leave the channel open, because it belongs to the task consumer."""
