@@ -11,9 +11,9 @@ from click.testing import CliRunner
 
 from celery_platform import __version__
 from celery_platform._core.masking import masker, without_secrets
+from celery_platform._core.text import printable
 from celery_platform.cli import main
 from celery_platform.cli.commands.dead_letters import _since
-from celery_platform.cli.console import printable
 from celery_platform.settings import Settings, parse_keys
 
 

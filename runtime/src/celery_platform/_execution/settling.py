@@ -35,7 +35,7 @@ MAX_LOGGED_LENGTH = 200
 
 def _one_line(text: str) -> str:
     """Truncate a value from a message and replace its control characters, so that it is safe to log."""
-    return printable(text[:MAX_LOGGED_LENGTH])
+    return printable(text[:MAX_LOGGED_LENGTH], keep="")
 
 
 class SettlingConsumer(Consumer):

@@ -100,7 +100,7 @@ def parse_successes(text: str | bytes) -> dict[str, float]:
 
 def displayable(text: str) -> str:
     """Return a string as one line of at most MAX_TEXT_LENGTH printable characters."""
-    return printable(text[:MAX_TEXT_LENGTH])
+    return printable(text[:MAX_TEXT_LENGTH], keep="")
 
 
 def _record(given: dict[str, Any]) -> Record:

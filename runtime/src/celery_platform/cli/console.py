@@ -20,8 +20,8 @@ from kombu import serialization
 from celery_platform._brokers import writes
 from celery_platform._brokers.errors import BROKER_ERRORS, OutcomeUnknown
 from celery_platform._brokers.rabbitmq.alarms import no_wait
-from celery_platform._core import text as _text
 from celery_platform._core.masking import Mask, masked, masker
+from celery_platform._core.text import printable
 from celery_platform._dead_letters.model import Original
 from celery_platform._dead_letters.selection import store_for
 from celery_platform._dead_letters.store import Store
@@ -117,11 +117,6 @@ def read_password(prompt: str) -> str:
     if sys.stdin.isatty():
         return str(click.prompt(prompt, default="", show_default=False, hide_input=True, err=True))
     return sys.stdin.readline().rstrip("\n")
-
-
-def printable(text: str) -> str:
-    """Replace the characters that a terminal would interpret. The string may come from anyone who can send a task."""
-    return _text.printable(text, keep="\n")
 
 
 def print_table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> None:

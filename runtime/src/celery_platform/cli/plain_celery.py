@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 import click
 from celery import Celery
 
-from celery_platform.cli.console import printable, read_password, read_settings
+from celery_platform._core.text import printable
+from celery_platform.cli.console import read_password, read_settings
 from celery_platform.exceptions import BadSettings
 
 if TYPE_CHECKING:

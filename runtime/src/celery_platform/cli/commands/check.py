@@ -24,13 +24,14 @@ from celery_platform._checks.application import (
 )
 from celery_platform._core.constants import BUILT_IN_PREFIXES
 from celery_platform._core.masking import masker
+from celery_platform._core.text import printable
 from celery_platform._dead_letters.model import UNKNOWN_TASK, UNREADABLE_LETTER
 from celery_platform._execution import strategies
 from celery_platform._operations import backlog, queue_status
 from celery_platform._resilience import buckets
 from celery_platform.cli._answers import answer_option
 from celery_platform.cli.commands.describe import print_code
-from celery_platform.cli.console import open_deployment, printable, read_settings
+from celery_platform.cli.console import open_deployment, read_settings
 from celery_platform.settings import PREFIX, Settings
 
 

@@ -19,6 +19,7 @@ from celery_platform._brokers import stats
 from celery_platform._core.masking import Mask, masker
 from celery_platform._core.messages import MAX_NAME_LENGTH, shortened
 from celery_platform._core.outcomes import RESULT_NOT_STORED
+from celery_platform._core.text import printable
 from celery_platform._dead_letters.model import REASONS, DeadLetter, Letters
 from celery_platform._dead_letters.rabbitmq_store import one_reading
 from celery_platform._dead_letters.store import Store
@@ -28,7 +29,6 @@ from celery_platform.cli.console import (
     format_cell,
     open_deployment,
     print_table,
-    printable,
     read_arguments,
     read_settings,
     report,

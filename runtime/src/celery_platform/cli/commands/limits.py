@@ -11,9 +11,10 @@ import click
 from celery_platform._brokers.lanes import divided
 from celery_platform._brokers.rabbitmq import held
 from celery_platform._core.masking import masker
+from celery_platform._core.text import printable
 from celery_platform._resilience import rabbitmq_lanes
 from celery_platform._resilience.slot_store import SlotStore
-from celery_platform.cli.console import open_deployment, print_table, printable, read_settings
+from celery_platform.cli.console import open_deployment, print_table, read_settings
 from celery_platform.exceptions import SlotsUnavailable
 from celery_platform.settings import Settings
 

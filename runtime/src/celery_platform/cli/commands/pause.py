@@ -12,8 +12,9 @@ import click
 
 from celery_platform._brokers.pauses.model import MAX_TEXT_LENGTH, Pause
 from celery_platform._brokers.pauses.selection import pause_store
+from celery_platform._core.text import printable
 from celery_platform._operations.pausing import wait_for_workers
-from celery_platform.cli.console import open_deployment, printable, read_settings
+from celery_platform.cli.console import open_deployment, read_settings
 from celery_platform.settings import Settings
 
 dry_run_option = click.option("--dry-run", is_flag=True, help="Show what would change, and change nothing.")

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import json
 import time
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 import click
 from celery import Celery
 
 from celery_platform._core.masking import masker
-from celery_platform.cli.console import format_cell, open_deployment, print_table, printable, read_settings
+from celery_platform._core.text import duration, printable
+from celery_platform.cli.console import format_cell, open_deployment, print_table, read_settings
 from celery_platform.settings import Settings
 
 if TYPE_CHECKING:
@@ -105,7 +106,7 @@ def _describe(record: Record, now: float) -> dict[str, Any]:
 
 def _state(entry: dict[str, Any]) -> str:
     if entry["overdue_seconds"]:
-        return f"overdue by {timedelta(seconds=entry['overdue_seconds'])}"
+        return f"overdue by {duration(entry['overdue_seconds'])}"
     return "ok" if entry["enabled"] else "disabled"
 
 

@@ -7,9 +7,10 @@ import json
 import click
 
 from celery_platform._brokers.redis.walking import WalkInterrupted
+from celery_platform._core.text import printable
 from celery_platform._operations import revocation
 from celery_platform._operations.task_lookup import look_up
-from celery_platform.cli.console import open_deployment, printable, read_settings
+from celery_platform.cli.console import open_deployment, read_settings
 
 
 @click.command()

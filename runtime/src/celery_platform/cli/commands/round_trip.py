@@ -16,9 +16,10 @@ from celery_platform._brokers.errors import Unconfirmed
 from celery_platform._brokers.pauses.model import Pause
 from celery_platform._brokers.rabbitmq.alarms import Blocked, no_wait
 from celery_platform._core.masking import masker
+from celery_platform._core.text import printable
 from celery_platform._operations.pausing import known_pauses
 from celery_platform.cli._answers import answer_option, print_answer
-from celery_platform.cli.console import printable, read_settings
+from celery_platform.cli.console import read_settings
 from celery_platform.exceptions import PlatformError
 from celery_platform.settings import Settings
 

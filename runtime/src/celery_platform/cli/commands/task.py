@@ -7,8 +7,9 @@ import json
 import click
 
 from celery_platform._brokers.redis.walking import WalkInterrupted
+from celery_platform._core.text import printable
 from celery_platform._operations.task_lookup import UNDETERMINED, look_up
-from celery_platform.cli.console import format_cell, open_deployment, printable, read_settings
+from celery_platform.cli.console import format_cell, open_deployment, read_settings
 
 
 @click.command()
