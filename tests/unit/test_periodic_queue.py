@@ -2,7 +2,8 @@
 
 from ansible_collections.celery_platform.stack.plugins.modules.rabbitmq_definitions import KEYS, strays
 
-from celery_platform._beat.report_store import OLD_QUEUE, QUEUE
+from celery_platform._beat.report_store import QUEUE
+from celery_platform._legacy.periodic_events import OLD_QUEUE
 
 
 def test_queue_of_successes_is_not_removed_with_other_queues_that_the_application_declared():

@@ -9,8 +9,9 @@ from amqp.exceptions import AccessRefused, NotFound
 from kombu.messaging import Producer
 from kombu.transport import pyamqp
 
-from celery_platform._beat.report_store import OLD_QUEUE, QUEUE, FileStore, publish_event
-from celery_platform._observability.periodic_channel import EXCHANGE, ReleaseSurvey
+from celery_platform._beat.report_store import QUEUE, FileStore, publish_event
+from celery_platform._legacy.periodic_events import OLD_QUEUE, ReleaseSurvey
+from celery_platform._observability.periodic_channel import EXCHANGE
 from celery_platform._observability.periodic_report import EVENT_FIELD, REPORT_EVENT, SUCCESS_EVENT, Record, Report
 from celery_platform.settings import Settings
 from support import permissions

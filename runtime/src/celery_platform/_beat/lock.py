@@ -1,6 +1,6 @@
 """Keeps one of several beats active, whichever scheduler they run.
 
-The lock has the key of RedBeat's own lock, which it replaces. It therefore also excludes the beats of earlier releases.
+The lock has the key of RedBeat's own lock, which it replaces. It therefore also excludes a beat that runs plain RedBeat.
 """
 
 from __future__ import annotations

@@ -9,13 +9,13 @@ import contextlib
 import json
 import logging
 import os
+from abc import ABC, abstractmethod
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from amqp.exceptions import NotFound
 from celery import Celery
 from kombu.connection import Connection
 from kombu.messaging import Producer
@@ -25,8 +25,9 @@ from celery_platform._brokers import connections
 from celery_platform._core import layout
 from celery_platform._core.constants import RETRY_ONCE
 from celery_platform._core.messages import MALFORMED_ERRORS
+from celery_platform._legacy.periodic_events import QueueTakeover
 from celery_platform._observability.event_validation import read_events
-from celery_platform._observability.periodic_channel import ReleaseSurvey, periodic_exchange
+from celery_platform._observability.periodic_channel import periodic_exchange
 from celery_platform._observability.periodic_report import EVENT_FIELD, SUCCESS_EVENT, Report, parse_successes
 from celery_platform.settings import Settings
 
@@ -38,17 +39,13 @@ TIMEOUT = 2
 REPORT_LIFETIME, SUCCESS_LIFETIME = 30 * 86400, 86400
 #: The queue of successes. Only the application's user has access to it, and a deploy keeps it.
 QUEUE = layout.PERIODIC_SUCCESSES
-#: The queue of 0.3.0, which monitors and producers can change. Beat reads it only while it takes over from that release.
-OLD_QUEUE = layout.OLD_PERIODIC_SUCCESSES
-#: The key in the report's file that marks the end of that takeover. Version 0.3.0 drops it when it rewrites the file.
-MIGRATED = "migrated"
 #: Seconds after which RabbitMQ deletes that queue if beat does not read it. The role's policy allows no more.
 QUEUE_LIFETIME = 600
 #: Maximum messages to read from that queue at once.
 MAX_MESSAGES = 1000
 
 
-class ReportStore:
+class ReportStore(ABC):
     """The operations that both stores have. Each raises the errors of its server or file."""
 
     #: Seconds for which a success is kept while beat is down.
@@ -63,16 +60,17 @@ class ReportStore:
             logger.warning("Ignored an invalid report on periodic tasks: %s", type(error).__name__)
             return None
 
+    @abstractmethod
     def _read(self) -> bytes | None:
-        raise NotImplementedError
+        """Return the stored text, or None if there is none."""
 
+    @abstractmethod
     def save(self, report: Report) -> None:
         """Replace the stored report."""
-        raise NotImplementedError
 
+    @abstractmethod
     def add_successes(self, successes: Mapping[str, float], connection: Connection) -> None:
         """Keep the times of successes, by entry ID, for beat. The caller then publishes them as an event on `connection`."""
-        raise NotImplementedError
 
     def peek_successes(self, ids: Collection[str]) -> dict[str, float]:
         """Return the successes of these entries that can be read without taking them from beat."""
@@ -121,7 +119,7 @@ class FileStore(ReportStore):
 
     def __init__(self, app: Celery, settings: Settings) -> None:
         self.app, self.filename = app, f".periodic-{quote(settings.application, safe='')}.json"
-        self.survey, self.is_migrating = ReleaseSurvey(app), False
+        self._takeover = QueueTakeover(app)
 
     @property
     def path(self) -> Path:
@@ -130,15 +128,14 @@ class FileStore(ReportStore):
 
     def _read(self) -> bytes | None:
         text = self.path.read_bytes() if self.path.exists() else None
-        with contextlib.suppress(*MALFORMED_ERRORS):
-            self.is_migrating = text is not None and not json.loads(text).get(MIGRATED)
+        self._takeover.read_marker(text)
         return text
 
     def save(self, report: Report) -> None:
         """Replace the file atomically."""
         draft = self.path.with_suffix(".new")
         with open(os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w", encoding="utf-8") as file:
-            json.dump(asdict(report) | {MIGRATED: not self.is_migrating}, file)
+            json.dump(asdict(report) | self._takeover.marker(), file)
             file.flush()
             os.fsync(file.fileno())
         draft.replace(self.path)
@@ -151,26 +148,11 @@ class FileStore(ReportStore):
     def take_successes(self, ids: Collection[str], connection: Connection) -> Iterator[dict[str, float]]:
         """Read the queue, and acknowledge its messages after the block."""
         channel = self._declare(connection)
-        # Before reading, so that no older worker can add a success between the last read and the deletion.
-        is_last = self.is_migrating and not self.survey.has_older_workers()
-        messages: list[Any] = []
-        # First, because the error for a missing queue reopens the channel.
-        with contextlib.suppress(NotFound):
-            messages += _fetch(channel, OLD_QUEUE) if self.is_migrating else []
-        is_last = is_last and len(messages) < MAX_MESSAGES
-        messages += _fetch(channel, QUEUE)
-        found: dict[str, float] = {}
-        for message in messages:
-            message.accept = {"application/json"}
-            for event in read_events(message):
-                with contextlib.suppress(*MALFORMED_ERRORS):
-                    found |= {id: max(time, found.get(id, 0)) for id, time in parse_successes(event[EVENT_FIELD]).items()}
-        yield found
-        for message in messages:
-            message.ack()
-        if is_last:
-            channel.queue_delete(OLD_QUEUE)
-            self.is_migrating = False
+        with self._takeover.messages(channel, _fetch, MAX_MESSAGES) as taken_over:
+            messages = taken_over + _fetch(channel, QUEUE)
+            yield _successes_in(messages)
+            for message in messages:
+                message.ack()
 
     def _declare(self, connection: Connection) -> Any:
         channel: Any = connection.default_channel
@@ -187,6 +169,18 @@ def _fetch(channel: Any, queue: str) -> list[Any]:
     while len(messages) < MAX_MESSAGES and (raw := channel.basic_get(queue)):
         messages.append(channel.message_to_python(raw))
     return messages
+
+
+def _successes_in(messages: list[Any]) -> dict[str, float]:
+    """Return the time of each entry's last success. Malformed events are skipped."""
+    found: dict[str, float] = {}
+    for message in messages:
+        message.accept = {"application/json"}
+        for event in read_events(message):
+            with contextlib.suppress(*MALFORMED_ERRORS):
+                for id, time in parse_successes(event[EVENT_FIELD]).items():
+                    found[id] = max(time, found.get(id, 0))
+    return found
 
 
 def store_for(app: Celery, settings: Settings) -> ReportStore | None:

@@ -1,7 +1,7 @@
 """Runs beat with the application's own scheduler and interval, and under a lock if it is RedBeat or there are several beats.
 
-Beat's unit controls this with two environment variables. A release with an older runtime package ignores them, and still works by the
-command line alone. That is why they are neither options nor settings, which it would reject.
+Beat's unit controls this with two environment variables. They are neither options nor settings, because a rollback keeps the unit, and
+the restored runtime package rejects any option or setting that it does not know.
 """
 
 from __future__ import annotations

@@ -27,7 +27,7 @@ from celery_platform._beat.entries import entry_id
 from celery_platform._beat.report_store import ReportStore, publish_event
 from celery_platform._compat import extensions
 from celery_platform._core.context import assigned
-from celery_platform._observability.periodic_channel import PeriodicAnnouncement
+from celery_platform._legacy.periodic_events import PeriodicAnnouncement
 from celery_platform._observability.periodic_report import MAX_ENTRIES, SUCCESS_EVENT
 
 logger = logging.getLogger("celery_platform.periodic")

@@ -161,7 +161,7 @@ REFUSED_WAIT = 0.5
 class Unconfirmed(OperationalError, PlatformError):
     """Redis refused a publish temporarily, or too few replicas confirmed it in time."""
 
-    # Result backends store this name, and processes of earlier releases look it up.
+    # Result backends store this name, so it must not change. _legacy/stored_names.py resolves it.
     __module__ = "celery_platform.redis_transport"
 
 

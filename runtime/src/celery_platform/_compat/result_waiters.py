@@ -1,6 +1,6 @@
 """Lets several result objects wait for one task ID, as Celery 5.7 does. This module can be removed with support for Celery 5.6.
 
-Earlier versions register only the first object, even after its wait has timed out, and unregister the ID when any object with that ID is
+Celery 5.6 registers only the first object, even after its wait has timed out, and unregisters the ID when any object with that ID is
 garbage collected (celery/backends/asynchronous.py, 5.6.3). Requests that reuse a backend would then miss their results.
 """
 

@@ -41,8 +41,6 @@ PARKED_HEADER = "celery_platform_parked"
 CODEC_HEADER = "celery_platform_codec"
 #: The name of the hash of documents in Redis, and of the exchange and the queue in RabbitMQ.
 NAME = DEAD_LETTERS
-#: The suffix that follows the task ID in a key. Keys that previous versions wrote have none.
-DIGEST = layout.DEAD_LETTER_DIGEST
 #: Headers that describe previous deliveries. A replay removes them.
 HISTORY_HEADERS = ("redelivered", RUNS_HEADER, SINCE_HEADER, PARKED_HEADER, *BROKER_HISTORY)
 
@@ -179,7 +177,7 @@ class DeadLetter:
     @property
     def key(self) -> str:
         """The storage key. Only identical messages share a key."""
-        return f"{DIGEST.sub('', self.id)}~{self.original.digest}"
+        return f"{layout.DEAD_LETTER_DIGEST.sub('', self.id)}~{self.original.digest}"
 
 
 LETTER_SCHEMA: dict[str, tuple[type, ...]] = {
@@ -219,6 +217,6 @@ Letters = list[DeadLetter]
 
 def ids_by_key(keys: Iterable[str]) -> dict[str, str]:
     """Return the display ID for each key: the task ID, or the whole key if several messages share that task ID."""
-    ids = {key: DIGEST.sub("", key) for key in keys}
+    ids = {key: layout.DEAD_LETTER_DIGEST.sub("", key) for key in keys}
     messages = Counter(ids.values())
     return {key: id if messages[id] == 1 else key for key, id in ids.items()}

@@ -13,12 +13,10 @@ from typing import Any
 from prometheus_client.metrics_core import GaugeMetricFamily, Metric
 
 from celery_platform._core.messages import MALFORMED_ERRORS
+from celery_platform._legacy.periodic_events import REPORT_TIMEOUT
 from celery_platform._observability.periodic_report import EVENT_FIELD, REPORT_EVENT, SUCCESS_EVENT, Report, parse_successes
 
 logger = logging.getLogger("celery_platform.exporter")
-
-#: Seconds for which beat may tick without reporting until its last report is discarded, as it must be after a rollback to 0.2.0.
-REPORT_TIMEOUT = 120
 
 
 class PeriodicCollector:
@@ -30,7 +28,7 @@ class PeriodicCollector:
         self.first_tick: float | None = None
 
     def record_untrusted(self, event: dict[str, Any], has_older_workers: Callable[[], bool]) -> None:
-        """Record an event from Celery's event exchange, which a producer can forge, only while an older release depends on that."""
+        """Record an event from Celery's event exchange, which a producer can forge, only while `has_older_workers()` is true."""
         kind = event["type"]
         if kind == "beat-tick" and self.report:
             self.first_tick = self.first_tick or time.monotonic()

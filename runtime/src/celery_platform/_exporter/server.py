@@ -34,7 +34,7 @@ from celery_platform._exporter.pauses import PauseCollector
 from celery_platform._exporter.periodic import PeriodicCollector
 from celery_platform._exporter.receiver import receive
 from celery_platform._exporter.set_aside import SetAsideCollector
-from celery_platform._observability.periodic_channel import ReleaseSurvey
+from celery_platform._legacy.periodic_events import ReleaseSurvey
 from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.exporter")

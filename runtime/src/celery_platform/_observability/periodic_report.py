@@ -70,7 +70,7 @@ class Report:
     records: dict[str, Record] = field(default_factory=dict)
     #: The number of entries beyond MAX_ENTRIES.
     omitted: int = 0
-    #: When a tick last read the entries; 0 in reports of earlier versions. `time` advances even while the scheduler hangs.
+    #: When a tick last read the entries; 0 if the report does not say. `time` advances even while the scheduler hangs.
     tick: float = 0
 
     def with_successes(self, successes: Mapping[str, float | None], now: float) -> Report:

@@ -116,7 +116,7 @@ class _Comparison:
         return sum(count for index, count in self._tally.durations.items() if index <= last_bucket)
 
     def regression(self, min_errors: int = MIN_ERRORS, chance: float = CHANCE) -> dict[str, Any] | None:
-        """Return how the release has broken the task, if it has. The hosts' checks of 0.7.0 need `errors`, `runs` and `error`."""
+        """Return how the release has broken the task, if it has. The hosts' checks require `errors`, `runs` and `error`."""
         tally, found = self._tally, {"task": self.name, "release": self._release}
         errors = self._errors(is_patient=min_errors > 1) if self._mostly_fails() else 0
         samples = ((errors, tally.succeeded), (self._lasting_errors(), 0))

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
 
-from celery_platform._core.run_records import MINUTE, Period, Tallies, Tally, number, percentile
+from celery_platform._core.run_records import Period, Tallies, Tally, number, percentile
+from celery_platform._legacy.recorded_runs import with_switch_times
 
-#: A running worker begins each period within so many seconds of the full minute.
-_PERIOD_DELAY = 5
 #: The successes that show how long a task usually takes.
 MANY_RUNS = 20
 #: A task has begun to fail if its last runs have so many more errors than successes, or fewer that are this improbable.
@@ -47,7 +46,7 @@ class Baseline:
         """Return the baseline from a task's runs in one release. `total` also has its runs in earlier releases."""
         is_failing = tally.errors >= tally.succeeded or has_begun_to_fail(tally)
         error_rate = (tally.errors + 1) / (tally.errors + tally.succeeded + 2)
-        # The records of 0.7.0 lack `longest`, and may no longer include a slow first run.
+        # A record without `longest` may no longer include a slow first run.
         is_timed = tally.longest and total.succeeded >= MANY_RUNS
         longest = max(total.longest, percentile(total.durations, 1) or 0) if is_timed else 0
         return cls(Standing.FAILING if is_failing else Standing.WORKING, error_rate, tally.last, longest)
@@ -73,23 +72,6 @@ def has_begun_to_fail(tally: Tally) -> bool:
     return False
 
 
-def _with_switch_times(periods: Sequence[Period]) -> Iterator[tuple[float, Period]]:
-    """Yield each period with the time at which the host switched to its release. Version 0.7.0 did not record that time."""
-    last_start = {period.release: period.start for period in periods}
-    switched: dict[str, float] = {}
-    for period in periods:
-        release = period.release
-        if period.switched:
-            switched[release] = max(period.switched, switched.get(release, 0))
-        else:
-            current = max(switched, key=switched.__getitem__, default=release)
-            # An old worker that is only finishing its tasks neither starts during a minute nor outlasts the current release.
-            has_returned = period.start % MINUTE > _PERIOD_DELAY or period.start > last_start[current] + _PERIOD_DELAY
-            if release not in switched or (release != current and has_returned):
-                switched[release] = period.start
-        yield period.switched or switched[release], period
-
-
 class RunHistory:
     """The releases that a host has run, as a stack. A return to an earlier release drops the later ones, together with their runs."""
 
@@ -103,7 +85,7 @@ class RunHistory:
             return stack.setdefault(name, [])
 
         latest = 0.0
-        for latest, period in sorted(_with_switch_times(periods), key=lambda pair: pair[0]):  # noqa: B007
+        for latest, period in sorted(with_switch_times(periods), key=lambda pair: pair[0]):  # noqa: B007
             switch_to(period.release).append(period)
         #: The value of `Period.switched` for this worker. It grows with each switch, even if the clock was set back.
         self.switched = latest if list(stack)[-1:] == [release] else max(now, latest + 0.001)

@@ -13,6 +13,7 @@ from typing import Any
 from celery import Celery
 
 from celery_platform._core.run_records import MALFORMED, Tallies, Tally, number, text
+from celery_platform._legacy.recorded_runs import SUMMARY_FIELDS
 from celery_platform._observability.run_history import Baseline
 
 STATS_KEY = "recent_runs"
@@ -58,7 +59,7 @@ class Summary:
     tasks: Tallies
     #: All tasks together.
     latest: Tally
-    #: The release that the host has left, and the figures that are compared with it. Workers of 0.7.0 report neither.
+    #: The release that the host has left, and the figures that are compared with it. A reply may omit both.
     previous: str
     life: dict[str, TaskLife]
 
@@ -67,8 +68,7 @@ class Summary:
         tasks = [[name, tally.to_json() | {"durations": {}, "waits": {}}] for name, tally in self.tasks.items()]
         latest = {"succeeded": self.latest.succeeded, "failed": self.latest.failed}
         life = [[name, task.to_json()] for name, task in self.life.items()]
-        # Version 0.7.0 discards a reply without `rates`.
-        return vars(self) | {"tasks": tasks, "latest": latest, "life": life, "rates": []}
+        return vars(self) | {"tasks": tasks, "latest": latest, "life": life} | SUMMARY_FIELDS
 
     @classmethod
     def from_json(cls, given: Any) -> Summary:
@@ -88,7 +88,7 @@ class Summary:
 
 
 def ask(app: Celery, workers: Collection[str] | None, timeout: float) -> dict[str, Summary | None]:
-    """Return the summary of some or all workers, or None for a worker of an older release. Raises the broker's errors."""
+    """Return the summary of some or all workers, or None for a worker that reports none. Raises the broker's errors."""
     replies = app.control.inspect(destination=workers and list(workers), timeout=timeout).stats() or {}
     found: dict[str, Summary | None] = dict.fromkeys(replies)
     for worker, stats in replies.items():

@@ -10,20 +10,20 @@ from celery import Celery, bootsteps
 
 from celery_platform._brokers.lanes import EmptyLanes, task_of
 from celery_platform._compat import extensions
+from celery_platform._legacy.deferrals import DEFERRAL_HEADERS
 from celery_platform._resilience.capacity import Capacity
 from celery_platform._resilience.dispatcher import Dispatcher
 from celery_platform._resilience.gates import Gate
 from celery_platform._resilience.intake import Intake, RabbitIntake, RedisIntake
 from celery_platform._resilience.rabbitmq_lanes import HELD_HEADER, RabbitLanes
-from celery_platform._resilience.retries import TURN_HEADER
 from celery_platform._resilience.runs import TICKET
 from celery_platform.settings import Settings
 
 if TYPE_CHECKING:
     from celery.worker.consumer import Consumer
 
-#: Headers that a message must not pass on to its task: those of version 0.3.0's deferrals and of lanes, and a sender's own ticket.
-DROPPED_HEADERS = (TURN_HEADER, "celery_platform_delay", HELD_HEADER, TICKET)
+#: Headers that a message must not pass on to its task: those of deferrals and of lanes, and a sender's own ticket.
+DROPPED_HEADERS = (*DEFERRAL_HEADERS, HELD_HEADER, TICKET)
 _DISPATCHER = "_celery_platform_dispatcher"
 
 

@@ -10,7 +10,7 @@ from celery_platform.settings import Settings
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Keep remote control in JSON, and read the results that 0.2.0 and earlier stored as JSON regardless of `result_serializer`."""
+    """Keep remote control in JSON, and read results in JSON regardless of `result_serializer`."""
     if app.conf.task_serializer != "json":
         # Celery would use the task serializer, which monitors do not know because they do not load the application.
         mailbox.change(app, accept=["json"], serializer="json")

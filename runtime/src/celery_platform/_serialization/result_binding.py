@@ -22,7 +22,7 @@ def unpickle(kind: type, *args: Any) -> Any:
     return unpickle_backend(extensions.extended_backend(kind, current_app._get_current_object(), BindingBackend), *args)
 
 
-# Pickles store this name, and processes of earlier releases look it up.
+# Pickles store this name, so it must not change. _legacy/stored_names.py resolves it.
 unpickle.__module__, unpickle.__qualname__ = "celery_platform.serialization", "_unpickled"
 
 

@@ -1,7 +1,7 @@
 """Reads all messages of a quorum queue, which AMQP only allows by consuming them.
 
 A delivered message is hidden from other readers until its channel closes. RabbitMQ counts a consumer, even a cancelled one, for as long as
-it holds a message, so readers can detect each other. This needs no lock, and also detects the readers of earlier releases.
+it holds a message, so readers can detect each other. This needs no lock.
 
 Messages are consumed in batches. Each `basic_get` would wait for a disk write, and count as a consumer of its own.
 """

@@ -1,7 +1,7 @@
 """Holds tasks in Redis, among the scheduled tasks of their queue.
 
 All tasks of a lane have the same negative score, so Redis orders them by their tags, which contain the time. Workers with limits claim
-only scores from 0. To every other reader, including earlier versions, a held task is a countdown that is due.
+only scores from 0. To every other reader, a held task is a countdown that is due.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ HOLD, TAKE_HELD, LIST_LANES = Script("hold"), Script("take_held"), Script("list_
 TAG = re.compile(rb"\d(\d{17}):")
 #: The field of a payload with the same time, in seconds. kombu ignores it.
 HELD_AT = "held-at"
-#: Subtracted from the score of due tasks in place of a priority. Version 0.4.0 moves these tasks into its own lanes.
+#: Subtracted from the score of due tasks in place of a priority.
 DUE_OFFSET = 0.5
 
 

@@ -130,7 +130,7 @@ def _watch(app: Celery, workers: tuple[str, ...], peers: tuple[str, ...], second
 
 
 def _watch_restored(app: Celery, workers: tuple[str, ...], evidence: dict[str, Any]) -> dict[str, Any]:
-    """After an automatic rollback, return how the tasks behave on `workers`. They may have an older runtime package."""
+    """After an automatic rollback, return how the tasks behave on `workers`. Their runtime package may differ from this one."""
     from celery_platform._observability.restored_release import RestoredRelease
 
     started = time.monotonic()

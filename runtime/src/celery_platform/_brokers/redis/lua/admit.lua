@@ -1,4 +1,4 @@
--- Takes a token, a slot and a breaker's trial for one task: all that it needs, or none. Earlier versions share all keys but the turns.
+-- Takes a token, a slot and a breaker's trial for one task: all that it needs, or none.
 --
 -- KEYS: a key that never exists; the time at which the next token is due; the turns at the tokens; the slots' holders, scored by the
 -- end of their leases; the eviction time of each expired holder; the holders' task IDs; the turns at the slots; the circuit's
@@ -17,7 +17,7 @@
 -- whole limit has been unused for its sake. The other queues then have the limit for as long, which leaves them half of the time.
 local absent, due_key, token_turns, holders, evictions, ids, slot_turns, failures_key, open_key = unpack(KEYS)
 local ask, holder = cjson.decode(ARGV[1]), ARGV[2]
--- Version 0.3.0 takes tokens up to MAX_SLACK seconds early. A slot is idle briefly when it changes workers, so a turn at the slots
+-- Other workers may take tokens up to MAX_SLACK seconds early. A slot is idle briefly when it changes workers, so a turn at the slots
 -- begins after SLOT_PATIENCE seconds.
 local MAX_SLACK, SLOT_PATIENCE, MIN_KEEP, MAX_KEEP, FORGET_AFTER = 1, 0.25, 5, 60, 3600
 local time = redis.call('TIME')
