@@ -9,6 +9,7 @@ from typing import Any
 
 from redis.exceptions import NoPermissionError
 
+from celery_platform._brokers.errors import Blocked
 from celery_platform._brokers.rabbitmq import alarms
 from celery_platform._brokers.rabbitmq.channel import MAX_BLOCKED
 from celery_platform._brokers.rabbitmq.probe import probe
@@ -63,7 +64,7 @@ def _probe(connection: Any) -> Exception | None:
             if amqp.blocked:
                 if time.monotonic() > amqp.blocked_at + MAX_BLOCKED:
                     disconnect(connection)
-                return alarms.Blocked(alarms.BLOCKED)
+                return Blocked(alarms.BLOCKED)
     except Exception as error:
         disconnect(connection)
         return error

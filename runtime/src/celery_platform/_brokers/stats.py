@@ -18,6 +18,7 @@ from celery_platform._brokers.lanes import Lane
 from celery_platform._brokers.rabbitmq import held
 from celery_platform._brokers.redis.held import list_lanes
 from celery_platform._brokers.redis.priorities import DEFAULT_STEPS
+from celery_platform._compat.queue_counts import declare_passively, verified_counts
 from celery_platform._core import layout
 from celery_platform._core.constants import DEAD_LETTERS
 from celery_platform._core.layout import PRIORITIES, list_key, tasks_key, times_key
@@ -147,7 +148,7 @@ class RabbitMQPoller:
         with self.connection.channel() as channel:
             for name in [*self.names, DEAD_LETTERS]:
                 try:
-                    _, messages, consumers = (held.verified_counts if self.verify else held.declare_passively)(channel, name)
+                    _, messages, consumers = (verified_counts if self.verify else declare_passively)(channel, name)
                 except self.connection.channel_errors as error:
                     # py-amqp has reopened the channel.
                     logger.debug("Cannot inspect queue %s: %s", name, error)
@@ -187,5 +188,5 @@ class RabbitMQPoller:
 
 
 def poller_for(app: Celery, settings: Settings, verify: bool = False) -> RedisPoller | RabbitMQPoller:
-    """Return the poller for an application's broker. `verify` (held.verified_counts) needs a permission that monitors lack."""
+    """Return the poller for an application's broker. `verify` (verified_counts) needs a permission that monitors lack."""
     return RedisPoller(settings) if settings.uses_redis_broker else RabbitMQPoller(app, settings, verify)

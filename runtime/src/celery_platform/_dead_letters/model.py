@@ -22,11 +22,7 @@ from celery_platform._brokers.errors import is_too_large
 from celery_platform._core import layout
 from celery_platform._core.constants import DEAD_LETTERS
 from celery_platform._core.messages import BROKER_HISTORY, MALFORMED_ERRORS, MAX_NUMBER, is_plain, storable
-from celery_platform._core.outcomes import EXPECTED as EXPECTED
-from celery_platform._core.outcomes import FAILED as FAILED
-from celery_platform._core.outcomes import REJECTED as REJECTED
-from celery_platform._core.outcomes import RESULT_NOT_STORED, TIME_LIMIT
-from celery_platform._core.outcomes import WORKER_LOST as WORKER_LOST
+from celery_platform._core.outcomes import EXPECTED, FAILED, REJECTED, RESULT_NOT_STORED, TIME_LIMIT, WORKER_LOST
 
 if TYPE_CHECKING:
     from kombu.message import Message

@@ -26,16 +26,14 @@ from celery_platform._compat.delayed_delivery import MAX_LEVEL, calculate_routin
 from celery_platform._core.constants import RETRY_ONCE
 from celery_platform._core.layout import EXPECTED_LETTERS
 from celery_platform._core.messages import storable
+from celery_platform._core.outcomes import EXPECTED, REJECTED, WORKER_LOST
 from celery_platform._dead_letters import parts
 from celery_platform._dead_letters.model import (
-    EXPECTED,
     EXPIRED,
     NAME,
-    REJECTED,
     RUNS_HEADER,
     SINCE_HEADER,
     UNREADABLE_ERRORS,
-    WORKER_LOST,
     DeadLetter,
     Letters,
     Original,

@@ -26,17 +26,8 @@ from celery_platform._compat import extensions
 from celery_platform._compat.conf import put
 from celery_platform._compat.delayed_delivery import MAX_NUMBER_OF_BITS_TO_USE
 from celery_platform._core.messages import MALFORMED_ERRORS, storable
-from celery_platform._dead_letters.model import (
-    FAILED,
-    INVALID,
-    PARKED_HEADER,
-    REJECTED,
-    UNDECODABLE,
-    UNKNOWN_TASK,
-    UNREADABLE_ERRORS,
-    DeadLetter,
-    Original,
-)
+from celery_platform._core.outcomes import FAILED, REJECTED
+from celery_platform._dead_letters.model import INVALID, PARKED_HEADER, UNDECODABLE, UNKNOWN_TASK, UNREADABLE_ERRORS, DeadLetter, Original
 from celery_platform._dead_letters.selection import store_for
 from celery_platform._execution.attempts import REPLY_TIMEOUT, AttemptState, local_state, timestamp
 from celery_platform._execution.pausing import queue_by_tag

@@ -21,8 +21,8 @@ from celery.worker.request import Request
 from celery.worker.state import successful_requests, task_ready
 
 from celery_platform._brokers.broadcast import is_broadcast
-from celery_platform._brokers.errors import RepublishFailed
-from celery_platform._brokers.rabbitmq.alarms import Blocked, alarm
+from celery_platform._brokers.errors import Blocked, RepublishFailed
+from celery_platform._brokers.rabbitmq.alarms import alarm
 from celery_platform._core import outcomes
 from celery_platform._core.messages import BROKER_HISTORY, MALFORMED_ERRORS, validate_task
 from celery_platform._core.outcomes import FAILED, REJECTED, TIME_LIMIT, WORKER_LOST, Outcome, Verdict

@@ -18,8 +18,9 @@ from celery.worker.consumer import Consumer
 
 from celery_platform._brokers.errors import is_permanent, is_too_large
 from celery_platform._brokers.redis import overdraft
+from celery_platform._core.outcomes import EXPECTED
 from celery_platform._core.text import printable
-from celery_platform._dead_letters.model import EXPECTED, DeadLetter, Original
+from celery_platform._dead_letters.model import DeadLetter, Original
 from celery_platform._dead_letters.store import Store
 from celery_platform._execution import attempts
 

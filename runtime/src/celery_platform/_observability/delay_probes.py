@@ -11,7 +11,8 @@ from typing import Any
 from amqp.exceptions import AccessRefused
 from celery import Celery, signals
 
-from celery_platform._brokers.rabbitmq import alarms, delays
+from celery_platform._brokers.errors import Blocked
+from celery_platform._brokers.rabbitmq import delays
 from celery_platform._core.layout import DELAY_PROBES
 from celery_platform.settings import Settings
 
@@ -61,7 +62,7 @@ def _probe_continuously(app: Celery, hostname: str, connection: Any) -> None:
     while True:
         silent, now = delays.silent_levels(channel), time.monotonic()
         awaited = {level: sent for level, sent in awaited.items() if level in silent}
-        with suppress(alarms.Blocked):
+        with suppress(Blocked):
             for level in DELAY_PROBES:
                 first, latest = awaited.get(level, (now, now))
                 # A probe may have been purged or have expired unseen. The pause doubles, because probes pile up in a stalled level.

@@ -16,10 +16,9 @@ from celery import Celery
 from kombu.exceptions import OperationalError
 
 from celery_platform._brokers import connections, stats
-from celery_platform._brokers.errors import Unconfirmed
+from celery_platform._brokers.errors import Blocked, Unconfirmed
 from celery_platform._brokers.pauses.model import Pause
 from celery_platform._brokers.rabbitmq import delays
-from celery_platform._brokers.rabbitmq.alarms import Blocked
 from celery_platform._brokers.stats import REPLY_TIMEOUT
 from celery_platform._core.layout import PRIORITIES, list_key, tasks_key, times_key
 from celery_platform._core.messages import MALFORMED_ERRORS

@@ -12,6 +12,7 @@ from amqp.exceptions import NotFound
 from celery import Celery
 
 from celery_platform._brokers.rabbitmq import held
+from celery_platform._compat.queue_counts import verified_counts
 
 #: Seconds to wait for a connection to each node of the broker, and for the list of running tasks.
 CONNECT_TIMEOUT, INSPECT_TIMEOUT = 10, 2
@@ -30,7 +31,7 @@ def message_counts(app: Celery, queues: Sequence[str]) -> dict[str, int]:
         lanes = [held.name_of(lane) for lane in held.list_lanes(channel) if lane.queue in queues]
         for name in (*queues, *lanes):
             try:
-                counts[name] = held.verified_counts(channel, name).message_count
+                counts[name] = verified_counts(channel, name).message_count
             except NotFound as error:
                 # RabbitMQ also answers 404 for a queue that is down.
                 if "no queue" not in str(error):

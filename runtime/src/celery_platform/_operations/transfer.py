@@ -29,18 +29,12 @@ from celery_platform._brokers.rabbitmq.window import Item
 from celery_platform._brokers.redis import scheduling
 from celery_platform._brokers.redis import transport as redis_transport
 from celery_platform._compat.delayed_delivery import DELAY_PREFIX, MAX_NUMBER_OF_BITS_TO_USE, level_name
+from celery_platform._compat.queue_counts import verified_counts
 from celery_platform._core.layout import DELAY_PROBES, PRIORITIES
 from celery_platform._core.messages import storable
+from celery_platform._core.outcomes import REJECTED
 from celery_platform._core.urls import parse_nodes
-from celery_platform._dead_letters.model import (
-    PARKED_HEADER,
-    REJECTED,
-    RUNS_HEADER,
-    UNREADABLE_ERRORS,
-    DeadLetter,
-    Original,
-    unreadable_letter,
-)
+from celery_platform._dead_letters.model import PARKED_HEADER, RUNS_HEADER, UNREADABLE_ERRORS, DeadLetter, Original, unreadable_letter
 from celery_platform._dead_letters.rabbitmq_store import windowed
 from celery_platform._dead_letters.selection import store_for
 from celery_platform._dead_letters.store import Store
@@ -212,7 +206,7 @@ def _batches(connection: Connection, name: str, settings: Settings, unfinished: 
     with connection.channel() as channel:
 
         def length() -> int:
-            return int(channel._size(name) if settings.uses_redis_broker else held.verified_counts(channel, name).message_count)
+            return int(channel._size(name) if settings.uses_redis_broker else verified_counts(channel, name).message_count)
 
         remaining, kept = length(), 0
         channel.basic_qos(0, PREFETCH, False)

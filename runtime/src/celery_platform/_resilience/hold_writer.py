@@ -10,11 +10,12 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
-from celery_platform._brokers.errors import is_permanent
+from celery_platform._brokers.errors import Blocked, is_permanent
 from celery_platform._brokers.lanes import Lane, Lanes
 from celery_platform._brokers.rabbitmq import window
-from celery_platform._brokers.rabbitmq.alarms import Blocked, no_wait
-from celery_platform._dead_letters.model import REJECTED, Original
+from celery_platform._brokers.rabbitmq.alarms import no_wait
+from celery_platform._core.outcomes import REJECTED
+from celery_platform._dead_letters.model import Original
 from celery_platform._dead_letters.rabbitmq_store import RabbitStore, windowed
 from celery_platform._execution.pausing import queue_of
 from celery_platform.settings import Settings

@@ -24,6 +24,7 @@ from kombu.transport import pyamqp
 from celery_platform._brokers.lanes import Lane, Lanes, Lifetime, Position
 from celery_platform._brokers.rabbitmq import held
 from celery_platform._brokers.rabbitmq.alarms import no_wait
+from celery_platform._compat.queue_counts import declare_passively
 from celery_platform._core.messages import is_number
 from celery_platform._dead_letters.model import Original
 from celery_platform._dead_letters.rabbitmq_store import DELIVERY_LIMIT, RabbitStore
@@ -129,7 +130,7 @@ class RabbitLanes(Lanes):
     def consumers(self, queue: str) -> int:
         """Return the number of a queue's consumers."""
         with self._channel() as channel:
-            return int(held.declare_passively(channel, queue).consumer_count)
+            return int(declare_passively(channel, queue).consumer_count)
 
     def _rank(self, message: Any) -> int:
         return rank_of(message.properties.get("priority"), self._version)

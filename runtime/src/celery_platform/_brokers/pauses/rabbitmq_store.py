@@ -25,9 +25,9 @@ from kombu.entity import Exchange, Queue
 from kombu.messaging import Producer
 
 from celery_platform._brokers import writes
-from celery_platform._brokers.errors import BROKER_ERRORS, OutcomeUnknown
+from celery_platform._brokers.errors import BROKER_ERRORS, Blocked, OutcomeUnknown
 from celery_platform._brokers.pauses.model import READ_TIMEOUT, Pause, PauseFailed, Refusals, storage_name
-from celery_platform._brokers.rabbitmq.alarms import BLOCKED, Blocked, no_wait
+from celery_platform._brokers.rabbitmq.alarms import BLOCKED, no_wait
 from celery_platform._brokers.rabbitmq.probe import probe
 from celery_platform._core import layout
 

@@ -18,7 +18,6 @@ from typing import Any
 from celery._state import get_current_worker_task
 
 from celery_platform._brokers import broadcast
-from celery_platform._brokers.errors import Blocked as Blocked
 from celery_platform._core.constants import EVENT_EXCHANGE
 from celery_platform._core.context import assigned
 

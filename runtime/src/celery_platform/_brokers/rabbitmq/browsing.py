@@ -15,7 +15,7 @@ from typing import Any
 from kombu.entity import Queue
 from kombu.exceptions import OperationalError
 
-from celery_platform._brokers.rabbitmq.held import verified_counts
+from celery_platform._compat.queue_counts import verified_counts
 from celery_platform.exceptions import PlatformError
 
 #: Seconds to wait until RabbitMQ has applied acknowledgements, and between two checks.

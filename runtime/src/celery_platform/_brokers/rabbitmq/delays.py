@@ -13,6 +13,7 @@ from typing import Any
 from amqp import Message
 from amqp.exceptions import AccessRefused, NotFound
 
+from celery_platform._brokers.errors import Blocked
 from celery_platform._brokers.rabbitmq import alarms
 from celery_platform._compat.delayed_delivery import CELERY_DELAYED_DELIVERY_EXCHANGE, MAX_LEVEL, calculate_routing_key, level_name
 from celery_platform._core.layout import DELAY_PROBE_ARGUMENTS, DELAY_PROBES
@@ -43,7 +44,7 @@ def silent_levels(channel: Any) -> list[int]:
 
 
 def send_probe(channel: Any, level: int) -> None:
-    """Send a probe through a delay queue. Raises `alarms.Blocked` during an alarm."""
+    """Send a probe through a delay queue. Raises `Blocked` during an alarm."""
     name = DELAY_PROBES[level]
     key = calculate_routing_key(2**level, name)
     # The delay queue would keep an unroutable probe permanently.
@@ -74,6 +75,6 @@ def _find_stalled(channel: Any) -> list[str] | None:
         while probed and time.monotonic() < deadline:
             time.sleep(0.05)
             probed.intersection_update(silent_levels(channel))
-    except (AccessRefused, NotFound, alarms.Blocked):
+    except (AccessRefused, NotFound, Blocked):
         return None
     return [level_name(level) for level in sorted(probed)]

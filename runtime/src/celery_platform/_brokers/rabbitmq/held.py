@@ -19,8 +19,7 @@ from celery import Celery
 from kombu.exceptions import OperationalError
 
 from celery_platform._brokers.lanes import BUCKET, UNLIMITED, Lane, divided
-from celery_platform._compat.queue_counts import declare_passively as declare_passively
-from celery_platform._compat.queue_counts import verified_counts as verified_counts
+from celery_platform._compat.queue_counts import declare_passively, verified_counts
 from celery_platform._core import layout
 from celery_platform.settings import Settings
 

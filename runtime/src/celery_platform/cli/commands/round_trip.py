@@ -12,9 +12,9 @@ from celery import Celery
 from celery.exceptions import BackendError
 from kombu.exceptions import KombuError
 
-from celery_platform._brokers.errors import Unconfirmed
+from celery_platform._brokers.errors import Blocked, Unconfirmed
 from celery_platform._brokers.pauses.model import Pause
-from celery_platform._brokers.rabbitmq.alarms import Blocked, no_wait
+from celery_platform._brokers.rabbitmq.alarms import no_wait
 from celery_platform._core.masking import masker
 from celery_platform._core.text import printable
 from celery_platform._operations.pausing import known_pauses
