@@ -62,6 +62,8 @@ CASES = {
     "a2d9c42-sentinel-rabbitmq": Case("a2d9c42", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
     "5d0b758-redis": Case("5d0b758", "celery-orders-worker@batch"),
     "5d0b758-sentinel-rabbitmq": Case("5d0b758", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
+    "409627a-redis": Case("409627a", "celery-orders-worker@batch"),
+    "409627a-sentinel-rabbitmq": Case("409627a", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
 }
 
 
