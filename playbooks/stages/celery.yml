@@ -92,14 +92,14 @@
         rolespec_validate: false
       tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]
 
-- name: Restore tasks after an upgrade from 0.1.0
+- name: Restore tasks after a migration of the hosts' layout
   hosts: "{{ groups | celery_platform.stack._hosts('celery_worker:celery_beat') }}"
   vars_files: "{{ lookup('celery_platform') }}"
   strategy: linear
   become: true
   gather_facts: false
   tasks:
-    - name: Stop if no host had version 0.1.0
+    - name: Stop if no host was migrated
       ansible.builtin.meta: end_play
       when: __probe.legacy_hosts | length == 0
       tags: [always]

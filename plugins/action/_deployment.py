@@ -9,6 +9,7 @@ from typing import Any
 
 from ansible.errors import AnsibleActionFail, AnsibleConnectionFailure, AnsibleError
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.deployment_record import Record
+from ansible_collections.celery_platform.stack.plugins.module_utils.upgrades.old_formats import TRACES
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import remote_shell
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.ansible_internals import SSH_COMMAND
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.direct import login, route
@@ -19,13 +20,6 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.identity.run
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.hostvars import assigned_hosts, variables_of
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import lock_keeper, run_lock, run_state
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.scope import requested_playbooks
-
-#: Every version before 0.4.0 leaves at least one of these on a host that has services. All are visible without root.
-TRACES = (
-    "/var/lib/celery-platform /etc/celery-producer /etc/celery-monitor /var/lib/log-forwarder /etc/systemd/system/nftables-celery.service "
-    "/etc/systemd/system/*.service.d/celery-platform.conf /etc/systemd/system/celery-*.service.d/platform.conf "
-    "/etc/apt/apt.conf.d/*celery-platform"
-)
 
 
 class ActionModule(AgentAction):

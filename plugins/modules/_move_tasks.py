@@ -13,7 +13,7 @@ options:
     description:
       - V(broker) moves the tasks and dead letters of another broker.
       - V(held) requeues the tasks that limits hold in RabbitMQ, if the release is too old to read them.
-      - V(unleased) requeues the tasks that workers of version 0.1.0 left unacknowledged in Redis.
+      - V(unleased) requeues the tasks that workers without leases left unacknowledged in Redis.
     type: str
     choices: [broker, held, unleased]
     required: true

@@ -79,7 +79,7 @@ records:
   returned: always
   type: list
 legacy:
-  description: Whether the host has the layout of version 0.1.0.
+  description: Whether the host's services predate revisions, and need a migration.
   returned: always
   type: bool
 applications:

@@ -6,7 +6,6 @@ ordinary setting, so the digests are salted and slow.
 
 from __future__ import annotations
 
-import hashlib
 import json
 import re
 from collections.abc import Iterator, Mapping
@@ -16,16 +15,17 @@ from typing import Any
 from ansible.errors import AnsibleError
 from ansible.parsing.vault import EncryptedString
 
+from ..module_utils.upgrades import old_formats
 from .inventories.vault_files import file_of, looks_like_vault
 from .secret_history import fingerprint
 from .variable_names import settings_among
 
-#: The record's entry for its salt. Records of version 0.3.0 have none.
+#: The record's entry for its salt. The oldest records have none.
 SALT = "the salt"
 #: Lower than for known secrets, because every deploy hashes every setting of every host.
 ITERATIONS = 10_000
 HIDDEN = "<secret>"
-#: Variables and keys that hold secrets. Records of version 0.3.0 depend on this exact pattern.
+#: Variables and keys that hold secrets. Unsalted records depend on this exact pattern.
 SECRET = re.compile(r"(^|_)(password|requirepass|passphrase|cookie|keys|credentials|secret_environment|webhook|watchdog_url)$")
 #: Keys that hold secrets in free-form mappings, such as environment variables.
 SECRET_KEY = re.compile(r"(?i)(pass(word|wd|phrase)?|secret|token|dsn|(?<!routing)[_.-]key|apikey|auth|authorization)$")
@@ -42,9 +42,9 @@ URL_QUERY = re.compile(r"(https?://[^\s?]*)\?\S*")
 
 
 def digests(names: set[str], templar: Any, variables: Mapping[str, Any], salt: str | None) -> dict[str, str]:
-    """Return the digests of the settings and the groups. Without a salt, they are computed as in version 0.3.0."""
+    """Return the digests of the settings and the groups. `salt` is None for a comparison with an unsalted record."""
     if salt is None:
-        return {name: hashlib.sha256(_text(value).encode()).hexdigest()[:16] for name, value in _rendered(names, templar, variables)}
+        return {name: old_formats.unsalted_digest(_text(value)) for name, value in _rendered(names, templar, variables)}
     masked = dict(variables)
     inventory = variables["hostvars"].raw_get(variables["inventory_hostname"])
     for name in inventory.keys() - {"groups", "hostvars", "vars"}:

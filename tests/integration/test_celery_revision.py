@@ -10,9 +10,10 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.module_utils.host import ownership, systemd_units
+from ansible_collections.celery_platform.stack.plugins.module_utils.host import drop_ins, ownership, systemd_units
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases import application_removal, revisions
-from ansible_collections.celery_platform.stack.plugins.modules import celery_revision
+from ansible_collections.celery_platform.stack.plugins.module_utils.releases.host_revisions import HostRevisions
+from ansible_collections.celery_platform.stack.plugins.module_utils.releases.revision_check import RevisionCheck
 
 from support import preflight
 
@@ -40,7 +41,7 @@ class Systemd(systemd_units.Systemd):
 def systemd(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Systemd:
     """Return a host's systemd, whose units are below the test's own folder."""
     monkeypatch.setattr(ownership, "CONTAINERS", str(tmp_path / "containers"))
-    for module in (application_removal, revisions):
+    for module in (application_removal, drop_ins, revisions):
         monkeypatch.setattr(module, "UNITS", str(tmp_path / "units"))
     monkeypatch.setattr(revisions, "CONTAINERS", str(tmp_path / "containers"))
     (tmp_path / "units").mkdir()
@@ -146,7 +147,7 @@ def test_the_image_of_an_old_release_goes_with_all_its_names(tmp_path: Path, sys
     module = SimpleNamespace(
         params=parameters | {"state": "checked", "check_command": [], "commit": ""}, check_mode=False, run_command=commands.append
     )
-    celery_revision.Site(module, systemd).check_and_record()  # type: ignore[arg-type]
+    RevisionCheck(module, systemd, HostRevisions(module, systemd)).check_and_record()  # type: ignore[arg-type]
 
     remove = ["podman", "image", "rm", "--ignore"]
     assert sorted(commands) == sorted([[*remove, pulled, "registry.example.org/shop:1.4"], [*remove, built], [*remove, built]])
@@ -157,8 +158,8 @@ def failed_check(folder: Path, systemd: Systemd, error: str) -> str:
     """Return what is said of an application whose check ends with an error."""
     parameters = {"path": str(folder), "application": "orders", "contents": [], "state": "applied", "check_command": ["false"]}
     module = SimpleNamespace(params=parameters, check_mode=False, run_command=lambda command: (1, "", error))
-    with pytest.raises(celery_revision.UnitError) as raised:
-        celery_revision.Site(module, systemd).check()  # type: ignore[arg-type]
+    with pytest.raises(systemd_units.UnitError) as raised:
+        RevisionCheck(module, systemd, HostRevisions(module, systemd)).check()  # type: ignore[arg-type]
     return str(raised.value)
 
 

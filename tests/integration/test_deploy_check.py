@@ -9,7 +9,8 @@ from types import SimpleNamespace
 import pytest
 import yaml
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.systemd_units import UnitError
-from ansible_collections.celery_platform.stack.plugins.modules import celery_revision
+from ansible_collections.celery_platform.stack.plugins.module_utils.releases.host_revisions import HostRevisions
+from ansible_collections.celery_platform.stack.plugins.module_utils.releases.revision_check import RevisionCheck
 
 from support import REPOSITORY
 from support.preflight import ONE_HOST, site
@@ -46,8 +47,9 @@ def check(folder, options, run):
     warnings = []
     parameters = {"path": str(folder), "application": "shop", "contents": [], "state": "checked", "check_command": ["check", *options]}
     module = SimpleNamespace(params=parameters, check_mode=False, run_command=run, warn=warnings.append)
+    systemd = systemd_in(folder)[0]
     try:
-        celery_revision.Site(module, systemd_in(folder)[0]).check()
+        RevisionCheck(module, systemd, HostRevisions(module, systemd)).check()
     except UnitError as error:
         return warnings, str(error)
     return warnings, ""

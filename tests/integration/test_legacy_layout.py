@@ -7,7 +7,7 @@ from itertools import product
 from pathlib import Path
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.module_utils.releases import legacy_layout
+from ansible_collections.celery_platform.stack.plugins.module_utils.upgrades import v0_1_0
 
 from support.systemctl import systemd_in
 
@@ -20,9 +20,9 @@ RELEASE = "opt/releases/490580ba3f4d-py3.13"
 
 @pytest.fixture
 def host(tmp_path, monkeypatch):
-    monkeypatch.setattr(legacy_layout, "STATE", (f"{tmp_path}/lib", f"{tmp_path}/beat"))
+    monkeypatch.setattr(v0_1_0, "STATE", (f"{tmp_path}/lib", f"{tmp_path}/beat"))
     for name, path in {"LOGS": "log", "UNITS": "units", "LOGROTATE": "logrotate"}.items():
-        monkeypatch.setattr(legacy_layout, name, f"{tmp_path}/{path}")
+        monkeypatch.setattr(v0_1_0, name, f"{tmp_path}/{path}")
     drop_in = f"""# Holds for every unit whose name begins with "celery-": user, settings, secrets and sandbox.
 [Service]
 User=daemon
@@ -32,7 +32,7 @@ LoadCredential=broker_password:{tmp_path}/etc/credentials/broker_password
 """
     data = ("lib/cache", "lib/tmp/x", "beat/schedule", "log/batch.log", "log/batch.log.2.gz", "log/beat.log", "srv/upload")
     files = {name: name for name in (*data, "etc/celery.env", "etc/credentials/broker_password", f"{RELEASE}/.complete")}
-    files |= {"units/celery-.service.d/platform.conf": drop_in, "logrotate": legacy_layout.LOGROTATE_SIGNATURE}
+    files |= {"units/celery-.service.d/platform.conf": drop_in, "logrotate": v0_1_0.LOGROTATE_SIGNATURE}
     files |= {"units/celery-worker@batch.service": UNIT, "units/celery-beat.service": UNIT}
     write(tmp_path, files)
     (tmp_path / "opt/current").symlink_to(RELEASE.removeprefix("opt/"))
@@ -50,7 +50,7 @@ def write(top, files):
 
 
 def layout(host):
-    return legacy_layout.LegacyLayout(f"{host}/etc")
+    return v0_1_0.Layout(f"{host}/etc")
 
 
 def migrate(host, **overrides):

@@ -20,7 +20,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq imp
 from ansible_collections.celery_platform.stack.plugins.module_utils.redis import client as redis_client
 from ansible_collections.celery_platform.stack.plugins.module_utils.redis.takeover import Existing
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases.deployed_revision import Revision
-from ansible_collections.celery_platform.stack.plugins.module_utils.releases.legacy_layout import LegacyLayout
+from ansible_collections.celery_platform.stack.plugins.module_utils.upgrades import v0_1_0
 
 from support.modules import module_command
 
@@ -146,12 +146,12 @@ def test_legacy_state_moves_only_through_links_of_root(top):
     (top / "own/cache").touch()
     link = plant(top / "own/shop", "../private")
     with pytest.raises(safe_paths.UnsafePath):
-        LegacyLayout._move_below(str(top / "own"), "shop", ".*")
+        v0_1_0.Layout._move_below(str(top / "own"), "shop", ".*")
 
     link.unlink()
     link.symlink_to("../disk")
     (top / "log").symlink_to("own")
-    LegacyLayout._move_below(str(top / "log"), "shop", ".*")
+    v0_1_0.Layout._move_below(str(top / "log"), "shop", ".*")
     assert (top / "disk/cache").exists()
 
 

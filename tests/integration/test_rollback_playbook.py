@@ -317,7 +317,7 @@ def test_rollback_on_rabbitmq_requeues_held_tasks_once(tmp_path):
         site.deploy(name)
     refusal = f'[ "$6" != requeue ] || {{ printf %s "$5" >> {tmp_path}/probe; echo refused >&2; exit 1; }}\nshift 2'
     (tmp_path / "bin/celery-exec").write_text(CELERY_EXEC.replace("shift 2", refusal))
-    probe = (REPOSITORY / "plugins/module_utils/releases/release_probe.py").read_text()
+    probe = (REPOSITORY / "plugins/module_utils/upgrades/release_probe.py").read_text()
     for runs, arguments in enumerate(([], ["-e", "rollback_to=a"]), 1):
         code, shown = site.operate("rollback", *arguments)
         assert (code, site.state()[0]) == (0, "aa"), shown

@@ -12,7 +12,9 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.host.systemd
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases import comparison
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases.application_script import ScriptError, query_release
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases.deployed_revision import Revision
-from ansible_collections.celery_platform.stack.plugins.modules import celery_revision, stored_data
+from ansible_collections.celery_platform.stack.plugins.module_utils.releases.host_revisions import HostRevisions
+from ansible_collections.celery_platform.stack.plugins.module_utils.releases.revision_check import RevisionCheck
+from ansible_collections.celery_platform.stack.plugins.modules import stored_data
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import stored_data as filters
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.syntax.escape import environment_file
 
@@ -87,11 +89,11 @@ class Releases:
 
         params = {"path": str(self.top), "application": "shop", "contents": [], "state": "checked", "compare": True}
         params["check_command"] = ["python", "-m", "celery_platform.cli", "check", *options]
-        # Check mode keeps the module from removing the application's files, which share the revision's directory here.
-        module = SimpleNamespace(params=params, check_mode=True, run_command=run, warn=self.warnings.append)
-        site = celery_revision.Site(module, systemd_in(self.top)[0])
-        site.check()
-        return site.revisions
+        module = SimpleNamespace(params=params, run_command=run, warn=self.warnings.append)
+        systemd = systemd_in(self.top)[0]
+        check = RevisionCheck(module, systemd, HostRevisions(module, systemd))
+        check.check()
+        return check.descriptions
 
     def findings(self):
         module = SimpleNamespace(params={"path": str(self.top)}, run_command=self._run_command)

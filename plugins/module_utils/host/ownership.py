@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 UNITS = "/etc/systemd/system"
 #: Where Podman finds the containers that it generates units for (podman-systemd.unit(5)).
 CONTAINERS = "/etc/containers/systemd"
+#: An application's logrotate file of every version contains this.
+LOGROTATE_SIGNATURE = "# Celery looks at the file's inode before each line"
 #: Records of facts that leave no other trace: `installed/<package>` and `taken-over/<unit>`. The role `packages` writes them.
 RECORDS = "/var/lib/celery-platform"
 #: The copy of the controller's uv that builds use.

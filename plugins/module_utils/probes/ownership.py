@@ -20,7 +20,7 @@ from ..host import ownership, safe_paths, systemctl, verified_files
 from ..host.listeners import Listeners
 from ..host.systemd_units import DROP_INS
 from ..releases.deployed_revision import APPLICATIONS, current_revisions
-from ..releases.legacy_layout import LegacyLayout
+from ..upgrades import steps as upgrades
 
 Claim = dict[str, Any]
 
@@ -180,7 +180,7 @@ def examine(module: AnsibleModule, claims: list[Claim]) -> dict[str, Any]:
 
     conflicts = [(claim, path) for claim in having("unit") for path in foreign_units(claim["unit"])]
     conflicts += [(claim, claim["path"]) for claim in having("path") if is_foreign_path(claim)]
-    legacy = LegacyLayout(APPLICATIONS).is_here()
+    legacy = upgrades.needs_migration(APPLICATIONS)
     accounts = {str(claim["account"]): account(str(claim["account"])) for claim in having("account")}
     return {
         "in_use": in_use,

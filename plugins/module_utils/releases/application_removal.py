@@ -5,12 +5,14 @@ from __future__ import annotations
 import glob
 import os
 
-from ..host.ownership import UNITS, contains, remove_if_empty
+from ..host import drop_ins
+from ..host.drop_ins import PLATFORM
+from ..host.ownership import LOGROTATE_SIGNATURE, UNITS, contains, remove_if_empty
 from ..host.systemd_units import Systemd
+from ..upgrades import steps as upgrades
 from . import timers
 from .comparison import descriptions_file
-from .legacy_layout import LOGROTATE_SIGNATURE
-from .revisions import PLATFORM, PREVIOUS, RELEASE, linked_units, prefixes_of, remove_drop_ins, remove_unit
+from .revisions import PREVIOUS, RELEASE, linked_units, remove_unit
 from .service_state import switch_record_file
 
 #: The producers' settings and runtime package, with one subdirectory per application.
@@ -35,7 +37,8 @@ def remove_others(top: str, keep: list[str], systemd: Systemd, check: bool) -> l
         # An open console keeps a command running. Without `current`, celery-exec starts no further command.
         systemd.discard(os.path.join(own, "current"))
         systemd("stop", f"celery-{name}-exec@*.service")
-        remove_drop_ins(systemd, own, *prefixes_of(name), f"celery-{name}-exec@", f"celery-{name}-exec.next@")
+        upgrades.after_removal(systemd, own)
+        drop_ins.remove(systemd, own, f"celery-{name}-exec@", f"celery-{name}-exec.next@")
         home = os.path.dirname(os.path.dirname(os.path.realpath(os.path.join(own, "next", RELEASE))))
         links = [f"{home}/current", f"{own}/celery.env", f"{own}/credentials"]
         systemd.discard(*(path for path in links if os.path.islink(path) and os.readlink(path).startswith(f"{own}/")))

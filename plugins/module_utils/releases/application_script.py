@@ -9,7 +9,7 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 
 from ..host.text import printable
-from . import release_probe
+from ..upgrades import release_probe
 
 #: Seconds that a query may take, including the import of the application.
 TIMEOUT = 300

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Collection
 
+from ..host.drop_ins import PLATFORM
 from .deployed_revision import PREFIX, Revision
-from .revisions import PLATFORM
 
 #: A line of platform.conf that gives the application the path of one of its own credentials or configuration files.
 OWN_FILE = re.compile(r'(?m)^(?:Environment="?\w+_FILE=(?:%d|/run/secrets)/|# Configuration file: )([\w.-]+)')

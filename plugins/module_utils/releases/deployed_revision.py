@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 from ..formats.layout import KEY_ID_SIZE
 from ..host import safe_paths
 from ..host.text import printable
+from ..upgrades import old_formats
 from .release_history import HISTORY_FILE
 from .revisions import TIMERS
 
@@ -24,7 +25,7 @@ from .revisions import TIMERS
 APPLICATIONS = "/etc/celery"
 PREFIX = "CELERY_PLATFORM_"
 STORAGE_SETTINGS = ("broker_url", "result_backend", "queues", "encryption", "redis_transport")
-#: A variable in an EnvironmentFile=. Version 0.1.0 also wrote values in single quotes, or without quotes.
+#: A variable in an EnvironmentFile=. Its value is in double quotes, in single quotes or bare.
 ASSIGNMENT = re.compile(r"""^(\w+)=(?:"((?:[^"\\]|\\[\s\S])*)"|'([^']*)'|(.*))$""", re.MULTILINE)
 
 
@@ -87,7 +88,7 @@ class Revision:
         return self.text(f"credentials/{name}").rstrip("\n")
 
     def release(self) -> str:
-        """Return the path of the release; '' in the layout of version 0.1.0."""
+        """Return the path of the release; '' if the revision has no link to a release."""
         link = self.directory / "release"
         return os.readlink(link) if link.is_symlink() and link.exists() else ""
 
@@ -117,8 +118,8 @@ class Revision:
 def current_revisions(top: str = APPLICATIONS) -> dict[str, Revision]:
     """Return the active revision of each application on this host."""
     found = {Path(path).parents[1].name: Revision(os.path.dirname(path)) for path in sorted(glob.glob(f"{top}/*/current/platform.conf"))}
-    # Version 0.1.0 kept the files of its only application in the top directory.
-    legacy = Revision(top)
-    if not found and os.path.isfile(f"{top}/celery.env") and (prefix := legacy.settings().get("key_prefix")):
-        found[prefix.removesuffix(":")] = legacy
-    return found
+    if found or not os.path.isfile(f"{top}/celery.env"):
+        return found
+    unmigrated = Revision(top)
+    name = old_formats.unnamed_application(unmigrated.settings())
+    return {name: unmigrated} if name else {}

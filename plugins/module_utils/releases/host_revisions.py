@@ -3,56 +3,93 @@
 from __future__ import annotations
 
 import os
+import shutil
 
 from ansible.module_utils.basic import AnsibleModule
 
 from ..host import safe_paths
-from ..host.systemd_units import Systemd
+from ..host.systemd_units import DRAINED, Systemd
 from .release_history import History
 from .release_pruning import prune
+from .revision_copies import copy
 from .revisions import RELEASE, contents_of, identity, units_of
 
 
+def is_drained() -> bool:
+    """Return whether this host is drained."""
+    return os.path.exists(DRAINED)
+
+
 class HostRevisions:
-    """Reads the options of the module `celery_revision`, and the directories that they name."""
+    """The directories that the options of the module `celery_revision` name. Methods that change them raise OSError."""
 
     def __init__(self, module: AnsibleModule, systemd: Systemd) -> None:
         self._module = module
         self._systemd = systemd
-        self.application = module.params["application"]
-        self._top = os.path.join(module.params["path"], self.application)
-        self._current = os.path.join(self._top, "current")
-        self._next = os.path.join(self._top, "next")
-        self._paths = list(contents_of(self._next, module.params["contents"]))
-        #: The files of earlier runs that no longer belong to the revision.
-        self.stale = sorted(set(contents_of(self._next, ["*"])) - set(self._paths)) if module.params["state"] == "checked" else []
-        for path in [] if module.check_mode else self.stale:
-            safe_paths.remove(os.path.join(self._next, path))
-        self.wanted = identity(self._next, self._paths)
+        self.application: str = module.params["application"]
+        #: The application's directory.
+        self.top: str = os.path.join(module.params["path"], self.application)
+        #: The link to the active revision.
+        self.current = os.path.join(self.top, "current")
+        #: The directory to which the roles write the wanted revision.
+        self.next = os.path.join(self.top, "next")
+        self._paths = list(contents_of(self.next, module.params["contents"]))
+        #: The digest of the wanted revision.
+        self.wanted = identity(self.next, self._paths)
 
     def folder(self, revision: str) -> str:
-        """Return the folder of a revision."""
-        return os.path.join(self._top, "revisions", revision)
+        """Return the directory of a revision."""
+        return os.path.join(self.top, "revisions", revision)
 
     def running(self) -> str:
         """Return the current revision; '' if there is none."""
-        return os.path.basename(os.readlink(self._current)) if os.path.islink(self._current) else ""
+        if not os.path.islink(self.current):
+            return ""
+        return os.path.basename(os.readlink(self.current))
 
     def release(self) -> str:
         """Return the name of the wanted revision's release."""
-        return os.path.basename(os.path.realpath(os.path.join(self._next, RELEASE)))
+        return os.path.basename(os.path.realpath(os.path.join(self.next, RELEASE)))
 
     def new_release(self) -> bool:
-        """Return whether the wanted revision has another release than the current one."""
-        return os.path.realpath(os.path.join(self._next, RELEASE)) != os.path.realpath(os.path.join(self._current, RELEASE))
+        """Return whether the wanted revision has another release than the current revision."""
+        return os.path.realpath(os.path.join(self.next, RELEASE)) != os.path.realpath(os.path.join(self.current, RELEASE))
 
-    def units(self, revision: str) -> dict[str, str]:
-        """Return the names of the files of a revision's units, by unit."""
-        return units_of(self.folder(revision))
+    def new_revision(self) -> bool:
+        """Return whether the wanted revision differs from the current revision."""
+        return self.wanted != self.running()
 
-    def _history(self) -> History:
-        return History(self._top, self._module.params["releases"], self._systemd)
+    def running_units(self) -> dict[str, str]:
+        """Return the file names of the current revision's units, by unit."""
+        return units_of(self.folder(self.running()))
 
-    def _prune_releases(self, history: History) -> None:
+    def remove_stale_files(self) -> list[str]:
+        """Remove the files of earlier runs that no longer belong to the wanted revision, except in check mode. Return their paths."""
+        stale = sorted(set(contents_of(self.next, ["*"])) - set(self._paths))
+        if not self._module.check_mode:
+            for path in stale:
+                safe_paths.remove(os.path.join(self.next, path))
+        return stale
+
+    def install_wanted(self) -> None:
+        """Copy a new revision to its own directory, unless a complete copy exists."""
+        if not self.new_revision():
+            return
+        folder = self.folder(self.wanted)
+        # An interrupted removal leaves part of a revision, perhaps without the drop-in that has its account and sandbox.
+        if not set(self._paths) <= set(contents_of(folder, ["*"])):
+            shutil.rmtree(folder, ignore_errors=True)
+            copy(self.next, self._paths, folder)
+
+    def remove_others(self, kept: set[str]) -> None:
+        """Remove all revisions except the current revision and `kept`, because they hold secrets."""
+        for name in set(os.listdir(self.folder(""))) - {self.running()} - kept:
+            shutil.rmtree(self.folder(name), ignore_errors=True)
+
+    def load_history(self) -> History:
+        """Read the release history. Raises UnitError if it is damaged."""
+        return History(self.top, self._module.params["releases"], self._systemd)
+
+    def prune_releases(self, history: History) -> None:
         """Save the history, and remove the releases that are no longer needed."""
         self._systemd.removed += prune(self._module, history, self._module.params["keep_releases"])

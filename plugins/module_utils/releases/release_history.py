@@ -30,7 +30,7 @@ FAILED_START = "failed to start"
 BROKE_TASKS = "broke tasks"
 FAILED_ELSEWHERE = "failed on another host"
 ROLLED_BACK = "rolled back"
-#: The outcome of a release that version 0.2.0 built, which recorded neither starts nor failures.
+#: The outcome of a release that was built before the history began.
 UNKNOWN = "unknown"
 
 
@@ -223,7 +223,7 @@ class History:
                 record.outcome, record.outcome_time = FAILED_BUILD, record.built
 
     def _derive(self) -> None:
-        """Derive the history of a host that version 0.2.0 deployed. Only its current and previous releases are known to have run."""
+        """Derive the history of a host that has no history file. Only its current and previous releases are known to have run."""
         current, previous = self.current, self.name_at(os.path.join(self.top, PREVIOUS))
         if not current:
             return

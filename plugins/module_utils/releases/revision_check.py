@@ -10,10 +10,11 @@ from ansible.module_utils.basic import AnsibleModule
 
 from ..host import safe_paths
 from ..host.load_errors import load_advice
-from ..host.systemd_units import DRAINED, Systemd, UnitError
+from ..host.systemd_units import Systemd, UnitError
+from ..upgrades import release_commands
 from . import comparison, deploy_commands, timers
 from .application_script import ANSWER, ScriptError, answer_in
-from .host_revisions import HostRevisions
+from .host_revisions import HostRevisions, is_drained
 from .release_history import FAILED_CHECK
 from .revisions import RELEASE
 
@@ -30,8 +31,6 @@ PYTHONS = {".python-version": r"^(3\.\d+)", "Dockerfile": r"^FROM \S*\bpython:(3
 CHECK_TIME = 300
 #: The prefix of a warning on the check's standard error.
 WARNING = "Warning: "
-#: Options of `celery-platform check` since 0.3.0. A release keeps the runtime package that it was built with, which may be older.
-BROKER_OPTIONS = ("--broker", "--allow-unchecked", "--consumer-timeout", "--worker-time-limit")
 
 
 def other_python(release: str) -> list[str]:
@@ -56,27 +55,30 @@ def matches_of(path: str, pattern: str) -> list[str]:
         return re.findall(pattern, file.read(), re.MULTILINE)
 
 
-class RevisionCheck(HostRevisions):
+class RevisionCheck:
     """The state `checked` of the module `celery_revision`."""
 
-    def __init__(self, module: AnsibleModule, systemd: Systemd) -> None:
-        super().__init__(module, systemd)
+    def __init__(self, module: AnsibleModule, systemd: Systemd, revisions: HostRevisions) -> None:
+        self._module = module
+        self._systemd = systemd
+        self._revisions = revisions
+        self._application = revisions.application
         #: The descriptions of the current and the next revision, if the check has compared them.
-        self.revisions: dict[str, Any] = {}
+        self.descriptions: dict[str, Any] = {}
 
     def commands_due(self) -> bool:
         """Return whether this run must execute the deploy commands. Warn if they are due in a run that keeps the release."""
         wanted, keeps_release = self._module.params.get("deploy_commands"), self._module.params.get("keep_release")
-        if self.new_release() or not wanted:
-            return self.new_release() and not keeps_release
-        done = self._history().commands
+        if self._revisions.new_release() or not wanted:
+            return self._revisions.new_release() and not keeps_release
+        done = self._revisions.load_history().commands
         if done is None:
             return not keeps_release
-        reason = deploy_commands.reason_to_run(wanted, done, self._current, self._next)
+        reason = deploy_commands.reason_to_run(wanted, done, self._revisions.current, self._revisions.next)
         if reason and keeps_release:
             # The inventory's commands may belong to a newer release than the one that runs.
             self._module.warn(
-                f"The deploy commands of {self.application} were not run, although {reason}, because this run keeps the release. "
+                f"The deploy commands of {self._application} were not run, although {reason}, because this run keeps the release. "
                 "If they are needed, run them with celery-exec."
             )
             return False
@@ -84,11 +86,11 @@ class RevisionCheck(HostRevisions):
 
     def runs_workers(self) -> bool:
         """Return whether a switch of this host would try the release on workers that have run the previous one."""
-        return not os.path.exists(DRAINED) and any("-worker@" in unit for unit in self.units(self.running()))
+        return not is_drained() and any("-worker@" in unit for unit in self._revisions.running_units())
 
     def is_untested(self) -> bool:
         """Return whether an earlier run has switched this host, and its test has not passed."""
-        return bool(self._module.params["releases"] and self.running() and self._history().untested)
+        return bool(self._module.params["releases"] and self._revisions.running() and self._revisions.load_history().untested)
 
     def check(self) -> None:
         """Run the check of the wanted revision, and pass on its warnings.
@@ -97,18 +99,18 @@ class RevisionCheck(HostRevisions):
             UnitError: if it fails, with the end of what it printed.
         """
         command = self._module.params["check_command"]
-        if not command or self.wanted == self.running():
+        if not command or not self._revisions.new_revision():
             return
-        timers.check_schedules(self._module, self._next)
+        timers.check_schedules(self._module, self._revisions.next)
         # In place of celery-exec, whose reload leaves no record, so that the next role would reload again.
         self._systemd.reload_if_changed()
         if not self._module.params.get("compare"):
             self._run_check(command)
             return
         try:
-            record = comparison.descriptions_file(self._systemd, self.application)
-            self.revisions = comparison.describe_revisions(
-                self._module, self.application, lambda: self._run_check(command, "--answer"), record
+            record = comparison.descriptions_file(self._systemd, self._application)
+            self.descriptions = comparison.describe_revisions(
+                self._module, self._application, lambda: self._run_check(command, "--answer"), record
             )
         except ScriptError as error:
             raise UnitError(comparison.FAILURE.format(error)) from error
@@ -116,23 +118,22 @@ class RevisionCheck(HostRevisions):
     def _run_check(self, command: list[str], *optional: str) -> Any:
         """Run the check, without the `optional` options if the release lacks them. Return the answer that it prints, if any."""
         code, out, error = self._module.run_command(["timeout", str(CHECK_TIME), *command, *optional])
-        if optional and code == 2 and "No such option" in error:
+        if optional and release_commands.lacks_option(code, error):
             return self._run_check(command)
-        # An older release cannot run the gevent pool, so its check must keep failing.
-        newer = (*BROKER_OPTIONS, "--include", "--pool")
-        older = [word for word in command if word.partition("=")[0] not in newer or word == "--pool=gevent"]
-        if code == 2 and "No such option" in error and older != command:
+        older = release_commands.oldest_check(command)
+        if release_commands.lacks_option(code, error) and older != command:
             if "--broker" in command:
-                self._module.warn(f"{self.application}: This release is too old to check the broker. Deploy a new release to check it.")
+                self._module.warn(f"{self._application}: This release is too old to check the broker. Deploy a new release to check it.")
             code, out, error = self._module.run_command(["timeout", str(CHECK_TIME), *older])
         # Without the host's name, so that Ansible shows a warning once for all hosts.
         for line in error.splitlines():
             if line.startswith(WARNING):
-                self._module.warn(f"{self.application}: {line.removeprefix(WARNING)}")
+                self._module.warn(f"{self._application}: {line.removeprefix(WARNING)}")
         if code:
             lines = [line for line in (out + error).strip().splitlines() if not line.startswith((WARNING, ANSWER))][-CHECK_LINES:]
-            lines += [WRITABLE] if any("Read-only file system" in line for line in lines) else []
-            lines += load_advice(out + error) or other_python(os.path.join(self._next, RELEASE))
+            if any("Read-only file system" in line for line in lines):
+                lines.append(WRITABLE)
+            lines += load_advice(out + error) or other_python(os.path.join(self._revisions.next, RELEASE))
             raise UnitError(
                 "The application failed to start with the new settings. The running services were not changed.\n" + "\n".join(lines)
             )
@@ -144,8 +145,8 @@ class RevisionCheck(HostRevisions):
         Raises:
             UnitError: if the check fails.
         """
-        history = self._history()
-        name = history.name_at(os.path.join(self._next, RELEASE)) if self.new_release() else ""
+        history = self._revisions.load_history()
+        name = history.name_at(os.path.join(self._revisions.next, RELEASE)) if self._revisions.new_release() else ""
         try:
             self.check()
         except UnitError:
@@ -157,4 +158,4 @@ class RevisionCheck(HostRevisions):
         finally:
             if name and self._module.params["commit"]:
                 history.records[name].commit = self._module.params["commit"]
-            self._prune_releases(history)
+            self._revisions.prune_releases(history)

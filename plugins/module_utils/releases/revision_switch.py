@@ -1,87 +1,113 @@
-"""Make a revision the current one, and remove the revisions that are no longer needed."""
+"""The steps that a deploy, a rollback and an automatic rollback share."""
 
 from __future__ import annotations
 
 import os
-import shutil
-from functools import cached_property
+
+from ansible.module_utils.basic import AnsibleModule
 
 from ..host.ownership import UNITS
-from ..host.systemd_units import DRAINED, remove_files, replace_link
+from ..host.systemd_units import Systemd, remove_files, replace_link
+from ..upgrades import steps as upgrades
 from . import timers
-from .host_revisions import HostRevisions
+from .host_revisions import HostRevisions, is_drained
 from .release_history import History
-from .revisions import PLATFORM, link_unit, linked_units, prefixes_of, remove_drop_ins, remove_unit
+from .revisions import link_unit, linked_units, remove_unit, units_of
 from .service_switch import BROKER_PATIENCE, BUSY_AFTER, Services
+from .switch_test import SwitchTest
 
 
-class RevisionSwitch(HostRevisions):
-    """The steps that a deploy, a rollback and an automatic rollback share."""
+class RevisionSwitch:
+    """Moves an application's services from one revision to another. Methods need `revisions.locked`, and raise OSError."""
 
-    @property
-    def _goes_back(self) -> bool:
-        return bool(self._module.params.get("rollback") == "back")
+    def __init__(self, module: AnsibleModule, systemd: Systemd, revisions: HostRevisions) -> None:
+        self._module = module
+        self._systemd = systemd
+        self._revisions = revisions
+        self.services = Services(module, systemd, revisions.top)
+        #: Whether the run is a rollback to an earlier release.
+        self.goes_back: bool = module.params.get("rollback") == "back"
 
-    @cached_property
-    def services(self) -> Services:
-        """The application's workers and beat."""
-        return Services(self._module, self._systemd, self._top)
+    def planned(self) -> dict[str, str]:
+        """Return the action that each unit of the current revision needs."""
+        return self.services.plan(is_drained()) | timers.stopped(self._systemd, self._revisions.current)
 
-    def would_do(self) -> dict[str, str]:
-        """Return what activating the wanted revision would do with units."""
-        return self.services.plan(os.path.exists(DRAINED)) | timers.stopped(self._systemd, self._current)
+    def to(self, revision: str, undo: bool = False) -> dict[str, str]:
+        """Make a revision current, and queue the restarts of its services. Return the action for each unit.
 
-    def link(self) -> None:
-        """Point the option `links` to the current revision."""
-        for link in self._module.params["links"]:
-            replace_link(link["path"], os.path.join(self._current, link["to"]))
-
-    def switch(self, revision: str, undo: bool = False) -> dict[str, str]:
-        """Make a revision the current one, and queue the restarts of its services; return what was done, by unit.
+        With `undo`, the running release has just failed, and is not asked for its tasks.
 
         Raises:
             UnitError: if systemd refuses a unit.
         """
-        units = self.units(revision)
-        self.services.prepare(revision != self.running(), ask=not undo)
-        for unit, name in self.units(self.running()).items():
-            if unit not in units:
-                # It needs its own file until it has stopped, but must not start at boot.
-                link_unit(f"{self.folder(self.running())}/units/{name}")
-                remove_files(f"{UNITS}/multi-user.target.wants/{unit}")
-        removed = timers.remove(self._systemd, self.application, self.folder(revision))
-        replace_link(self._current, f"revisions/{revision}")
-        self.link()
-        timers.link(self._current)
-        for name in units.values():
-            link_unit(f"{self._current}/units/{name}")
-        # Until a deploy has replaced it, celery-exec of version 0.2.0 needs them.
-        if os.path.islink(f"{UNITS}/celery-{self.application}-exec@.service.d/{PLATFORM}"):
-            remove_drop_ins(self._systemd, self._top, *prefixes_of(self.application))
-        return self.services.restart(os.path.exists(DRAINED)) | removed | timers.start(self._systemd, self._current)
+        revisions = self._revisions
+        self.services.prepare(revision != revisions.running(), ask=not undo)
+        self._disable_obsolete_units(revision)
+        removed_timers = timers.remove(self._systemd, revisions.application, revisions.folder(revision))
+        self._link(revision)
+        upgrades.before_restart(self._systemd, revisions.top)
+        restarted = self.services.restart(is_drained())
+        started_timers = timers.start(self._systemd, revisions.current)
+        return restarted | removed_timers | started_timers
 
-    def _wait_until_serving(self) -> None:
-        patience = BUSY_AFTER if self._goes_back and self.services.earlier.broker_error else BROKER_PATIENCE
+    def wait_until_serving(self) -> None:
+        """Wait until the current revision's services have started.
+
+        Raises:
+            ServicesFailed: if a unit fails, or cannot start because of the broker.
+        """
+        patience = BROKER_PATIENCE
+        if self.goes_back and self.services.earlier.broker_error:
+            patience = BUSY_AFTER
+        units = {} if is_drained() else self._revisions.running_units()
         try:
-            self.services.wait_until_serving([] if os.path.exists(DRAINED) else self.units(self.running()), patience)
+            self.services.wait_until_serving(units, patience)
         finally:
             self.services.clean_up()
 
-    def _withdraw(self) -> None:
-        """Undo a host's first activation. Its workers finish their tasks, and no service starts again, even at boot."""
-        timers.remove(self._systemd, self.application)
-        for unit in linked_units(self.application):
-            remove_unit(self._systemd, unit)
-        remove_files(*(link["path"] for link in self._module.params["links"]), self._current)
+    def test(self) -> SwitchTest:
+        """Return the test of the current revision's workers."""
+        return SwitchTest(self._module, self.services, self._revisions.running_units())
 
-    def _record_start(self, history: History, fallback: str | None) -> None:
+    def complete(self, history: History, fallback: str | None) -> None:
         """Record that the current revision runs, and prune. Other revisions than `fallback` are removed, unless it is None."""
-        history.switched(started=not os.path.exists(DRAINED))
+        history.switched(started=not is_drained())
         if fallback is not None:
-            self._remove_revisions(fallback)
-        self._prune_releases(history)
+            self.remove_unused_revisions(fallback)
+        self._revisions.prune_releases(history)
 
-    def _remove_revisions(self, *kept: str) -> None:
-        """Remove the other revisions that are not in use, because they hold secrets."""
-        for name in set(os.listdir(self.folder(""))) - {self.running(), *kept} - self.services.revisions_in_use():
-            shutil.rmtree(self.folder(name), ignore_errors=True)
+    def remove_unused_revisions(self, *kept: str) -> None:
+        """Remove the revisions that no process or unit needs, except `kept`."""
+        self._revisions.remove_others({*kept, *self.services.revisions_in_use()})
+
+    def withdraw(self) -> None:
+        """Undo a host's first activation. Its workers finish their tasks, and no service starts again, even at boot.
+
+        Raises:
+            UnitError: if a service does not stop.
+        """
+        application = self._revisions.application
+        timers.remove(self._systemd, application)
+        for unit in linked_units(application):
+            remove_unit(self._systemd, unit)
+        links = [link["path"] for link in self._module.params["links"]]
+        remove_files(*links, self._revisions.current)
+
+    def _disable_obsolete_units(self, revision: str) -> None:
+        revisions = self._revisions
+        wanted = units_of(revisions.folder(revision))
+        for unit, name in revisions.running_units().items():
+            if unit not in wanted:
+                # The unit needs its own file until it has stopped, but must not start at boot.
+                link_unit(f"{revisions.folder(revisions.running())}/units/{name}")
+                remove_files(f"{UNITS}/multi-user.target.wants/{unit}")
+
+    def _link(self, revision: str) -> None:
+        """Point `current` to a revision, and the option `links`, the timers and the units to `current`."""
+        current = self._revisions.current
+        replace_link(current, f"revisions/{revision}")
+        for link in self._module.params["links"]:
+            replace_link(link["path"], os.path.join(current, link["to"]))
+        timers.link(current)
+        for name in self._revisions.running_units().values():
+            link_unit(f"{current}/units/{name}")

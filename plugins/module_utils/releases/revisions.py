@@ -11,7 +11,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from ..host import safe_paths
-from ..host.ownership import CONTAINERS, UNITS, container_of, contains, links_to_revision, remove_if_empty
+from ..host.drop_ins import PLATFORM
+from ..host.ownership import CONTAINERS, UNITS, container_of, links_to_revision
 from ..host.systemd_units import SERVICE_KINDS, Systemd, digest, remove_files, replace_link
 from . import overlap_units
 
@@ -19,8 +20,6 @@ from . import overlap_units
 RELEASE = "release"
 #: The link from an application's directory to the default target of a rollback.
 PREVIOUS = "previous"
-#: The drop-in with an application's account, settings and sandbox, in a revision and for each unit.
-PLATFORM = "platform.conf"
 #: The directory in a revision with the units of scheduled companions.
 TIMERS = "timers"
 LOCK = "/run/celery-revision.lock"
@@ -128,17 +127,3 @@ def remove_unit(systemd: Systemd, unit: str) -> bool:
     removed = systemd.remove(unit, files=[f"{UNITS}/{unit}.d/{PLATFORM}", container_of(unit)])
     overlap_units.clean_up(systemd, [unit])
     return removed
-
-
-def remove_drop_ins(systemd: Systemd, top: str, *names: str) -> None:
-    """Remove an application's drop-in for the given unit names. `top` is the application's directory."""
-    for name in names:
-        path = f"{UNITS}/{name}.service.d/{PLATFORM}"
-        if os.readlink(path).startswith(f"{top}/") if os.path.islink(path) else contains(path, f"EnvironmentFile={top}/"):
-            systemd.discard(path)
-            remove_if_empty(os.path.dirname(path))
-
-
-def prefixes_of(application: str) -> tuple[str, str]:
-    """Return the name prefixes for which version 0.2.0 wrote drop-ins, which also applied to unrelated units."""
-    return f"celery-{application}-", f"celery-{application}-next-"

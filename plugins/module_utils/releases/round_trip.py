@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -11,6 +10,7 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..upgrades import release_commands
 from .application_script import ANSWER, answer_in
 from .revision_check import CHECK_LINES, CHECK_TIME, WARNING
 
@@ -20,8 +20,6 @@ RETRY_DELAYS = (5, 10)
 TIMED_OUT = 124
 #: The options that compare a release's runs with earlier runs.
 COMPARISON = ("--compare=", "--watch=")
-#: The options that older releases lack, newest first. An image from a registry may have any runtime package.
-NEWER_OPTIONS = (("--answer",), COMPARISON)
 
 
 @dataclass(frozen=True)
@@ -48,14 +46,11 @@ def without(options: tuple[str, ...], command: Sequence[str]) -> list[str]:
 def run_round_trip(module: AnsibleModule, command: list[str]) -> RoundTrip:
     """Run the command, and repeat it while the broker is unreachable or the release lacks an option."""
     code, out, error = _run(module, command)
-    for options in NEWER_OPTIONS:
-        if code == 2 and "No such option" in error and without(options, command) != command:
+    for options in release_commands.NEWER_ROUND_TRIP_OPTIONS:
+        if release_commands.lacks_option(code, error) and without(options, command) != command:
             command = without(options, command)
             code, out, error = _run(module, command)
-    answer = answer_in(out).get("celery-platform")
-    if not isinstance(answer, dict):
-        # Up to 0.7.0, only the error message names the workers, and the answer is the list of broken tasks.
-        answer = {"silent": "".join(re.findall("No reply from (.+)", error)[-1:]).split(", "), "broken": answer or []}
+    answer = release_commands.round_trip_answer(answer_in(out).get("celery-platform"), error)
     lines = [line for line in f"{out}\n{error}".splitlines() if line and not line.startswith(ANSWER)]
     warnings = [line.removeprefix(WARNING) for line in error.splitlines() if line.startswith(WARNING)]
     return RoundTrip(code, "\n".join(lines[-CHECK_LINES:]), warnings, answer["silent"], answer["broken"], answer.get("evidence", {}))

@@ -10,8 +10,9 @@ from pathlib import Path
 from ansible.module_utils.basic import AnsibleModule
 
 from ..host import ownership
+from ..host.drop_ins import PLATFORM
 from ..host.systemd_units import Systemd, UnitError, replace_link
-from .revisions import PLATFORM, TIMERS
+from .revisions import TIMERS
 
 
 def _timers_of(revision: str) -> list[str]:

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from ...module_utils.host.deployment_record import ID, Record
+from ...module_utils.upgrades import old_formats
 from .inventory import Inventory
 
 TIME = "%Y-%m-%dT%H%M%SZ"
@@ -102,8 +103,7 @@ class Catalog:
         self.recorded = [
             dict(one) | ({} if one.get("deployment", "") in ("", *self._ids) else {"last": 0, "location": ""}) for one in recorded
         ]
-        # 0.3.0 wrote no ID, but its hosts recorded the time of the last backup.
-        proven = {file_name(one["last"]) for one in self.recorded if one["location"] and not one.get("deployment")}
+        proven = {file_name(time) for time in old_formats.times_of_backups_without_id(self.recorded)}
         self.own = [backup for backup in found if backup.deployment in self._ids or backup.path.name in proven]
         self.prunable = [backup for backup in self.own if backup.deployment and backup.path.parent == self._directory]
         newest = {backup.deployment: backup for backup in reversed(found) if backup.deployment not in ("", *self._ids)}

@@ -6,6 +6,7 @@ import re
 from dataclasses import dataclass
 from typing import Any
 
+from ...module_utils.upgrades import old_formats
 from ..syntax.addresses import compressed
 from . import certificate_needs
 from .application.release import digest
@@ -196,8 +197,8 @@ class Packages(Section):
 
     @derived
     def earlier(self) -> str:
-        """The destination before 0.4.0."""
-        return f"{self.settings.text('inventory_dir')}/{self.vendor}/{self.model.site.machine}"
+        """The destination of earlier versions."""
+        return old_formats.vendored_packages(self.settings.text("inventory_dir"), self.vendor, self.model.site.machine)
 
     @derived
     def cache(self) -> str:

@@ -113,7 +113,7 @@ class Probe(Section):
 
     @derived
     def legacy_hosts(self) -> list[str]:
-        """The hosts that still have the layout of 0.1.0."""
+        """The hosts whose services predate revisions, and need the migration in module_utils/upgrades."""
         return [host for host in self.settings.group("all") if self.optional.of(host).legacy]
 
     @property

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
+from ...module_utils.upgrades import old_formats
 from ..application import workers
 from ..queues import queue_list
 from .application.runtime import SOFT_TIME_LIMIT
@@ -190,7 +191,7 @@ class CeleryProducer(Client):
         """The drop-ins of services that are no longer listed, and those of earlier versions."""
         return [
             {"path": f"/etc/systemd/system/*.d/{self.drop_in}", "state": "absent"},
-            {"path": "/etc/systemd/system/*.d/celery-producer.conf", "state": "absent", "containing": "/etc/celery-producer/"},
+            old_formats.UNNAMED_PRODUCER_DROP_INS,
         ]
 
     @derived

@@ -1,7 +1,7 @@
 """Finds the default CA directory.
 
 A new CA is created in the environment's own directory. An existing CA elsewhere is recognised by the certificates on the hosts, so it is
-found after a rename, and in the shared directory that versions before 0.4.0 used.
+found after a rename, and in the shared directory of earlier versions.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from ...module_utils.host.certificate_fields import SUBJECT, field_of
+from ...module_utils.upgrades import old_formats
 from ..controller import AWX_VARIABLES
 from ..inventories.inventory_layout import environment, existing, from_sources
 from ..inventories.inventory_sources import files_of, is_dynamic, stem, text_of
@@ -75,9 +76,8 @@ class Location:
         if self.is_detached:
             bases += [path for depth in range(AWX_DEPTH + 1) for path in sorted(user_directory().glob("[!.]*/" * depth + "pki"))]
         elif not has_ca(self.home):
-            # Earlier versions used the directory of the file with the inventory's first host.
             for source in existing(self._variables.get("ansible_inventory_sources") or ()):
-                bases += sorted(source.glob("**/pki")) if source.is_dir() else [source.parent / "pki"]
+                bases += old_formats.shared_ca_directories(source)
         taken = {self.home, *(self._base / from_sources((sibling,)).name for sibling in self._environment.siblings)}
         paths = dict.fromkeys(path for base in bases for path in (base, *sorted(base.glob("[!.]*"))))
         return [path for path in paths if path not in taken and has_ca(path)]

@@ -64,7 +64,7 @@
     - name: Wait for busy workers
       ansible.builtin.import_tasks: finish.yml
 
-    - name: Restore tasks after an upgrade from 0.1.0
+    - name: Restore tasks after a migration of the hosts' layout
       ansible.builtin.import_tasks: requeue_legacy.yml
 
     - name: Create a note that this play has deployed the host

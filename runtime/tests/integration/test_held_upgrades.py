@@ -10,7 +10,7 @@ from support.released_runtime import released_runtime
 from support.targets import only_in_test_all
 
 pytestmark = only_in_test_all
-PROBE = (REPOSITORY / "plugins/module_utils/releases/release_probe.py").read_text()
+PROBE = (REPOSITORY / "plugins/module_utils/upgrades/release_probe.py").read_text()
 
 
 @pytest.fixture(scope="module")

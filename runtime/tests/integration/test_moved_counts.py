@@ -9,7 +9,7 @@ import redis
 from support import REPOSITORY
 from support.released_runtime import released_runtime
 
-PROBE = (REPOSITORY / "plugins/module_utils/releases/release_probe.py").read_text()
+PROBE = (REPOSITORY / "plugins/module_utils/upgrades/release_probe.py").read_text()
 VERSIONS = ["current", pytest.param("601b4d3", marks=pytest.mark.slow), pytest.param("ce70bec", marks=pytest.mark.slow)]
 
 

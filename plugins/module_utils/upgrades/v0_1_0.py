@@ -10,15 +10,13 @@ import stat
 from pathlib import Path
 
 from ..host import safe_paths
-from ..host.ownership import UNITS, contains, is_own_release, is_own_unit_file, remove_if_empty
+from ..host.ownership import LOGROTATE_SIGNATURE, UNITS, contains, is_own_release, is_own_unit_file, remove_if_empty
 from ..host.systemd_units import Systemd, UnitError
 
 #: Directories that held the application's state and beat's schedule, and now hold one directory for each application.
 STATE = ("/var/lib/celery", "/var/lib/celery-beat")
 LOGS = "/var/log/celery"
 LOGROTATE = "/etc/logrotate.d/celery"
-#: The logrotate file of every version contains this.
-LOGROTATE_SIGNATURE = "# Celery looks at the file's inode before each line"
 
 
 def _open_to_others(directory: str) -> None:
@@ -35,7 +33,13 @@ def _reject_link(directory: str, application: str) -> None:
         raise safe_paths.UntrustedLink(own, owner)
 
 
-class LegacyLayout:
+def _systemctl(systemd: Systemd, verb: str, units: list[str]) -> None:
+    code, output = systemd(verb, *units)
+    if code:
+        raise UnitError(f"systemctl {verb} {' '.join(units)}: {output.strip()}")
+
+
+class Layout:
     """The one application of a host that version 0.1.0 deployed. Methods raise OSError if a file cannot be changed."""
 
     def __init__(self, top: str) -> None:
@@ -78,10 +82,9 @@ class LegacyLayout:
         files = [*glob.glob(f"{UNITS}/celery-worker@?*.service"), f"{UNITS}/celery-beat.service"]
         units = sorted(os.path.basename(path) for path in files if is_own_unit_file(path))
         # All at once, as each waits for its own tasks. Disabled, or they would take their directories back after a reboot.
-        for verb in ("stop", "disable") if units else ():
-            code, output = systemd(verb, *units)
-            if code:
-                raise UnitError(f"systemctl {verb} {' '.join(units)}: {output.strip()}")
+        if units:
+            _systemctl(systemd, "stop", units)
+            _systemctl(systemd, "disable", units)
         for directory in STATE:
             self._move_below(directory, application, ".*")
         names = [re.escape(unit.removeprefix("celery-").removeprefix("worker@").removesuffix(".service")) for unit in units]
@@ -98,7 +101,9 @@ class LegacyLayout:
             systemd.discard(*filter(os.path.islink, [f"{home}/current"]))
             remove_if_empty(f"{home}/releases")
         systemd.discard(*(credential.partition(":")[2] for credential in self._settings("LoadCredential")), f"{self._top}/celery.env")
-        systemd.discard(*([LOGROTATE] if contains(LOGROTATE, LOGROTATE_SIGNATURE) else []), str(self._drop_in))
+        if contains(LOGROTATE, LOGROTATE_SIGNATURE):
+            systemd.discard(LOGROTATE)
+        systemd.discard(str(self._drop_in))
         remove_if_empty(f"{self._top}/credentials", str(self._drop_in.parent))
 
     def _settings(self, name: str) -> list[str]:
@@ -134,5 +139,7 @@ class LegacyLayout:
     def _give(self, paths: list[str], user: str) -> None:
         """Give the old account's files in some directories to the new account."""
         old, new = pwd.getpwnam(self.user()), pwd.getpwnam(user)
-        for top in filter(os.path.isdir, paths) if old != new else ():
+        if old == new:
+            return
+        for top in filter(os.path.isdir, paths):
             safe_paths.transfer(top, (old.pw_uid, old.pw_gid), (new.pw_uid, new.pw_gid))
