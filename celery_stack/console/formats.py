@@ -12,11 +12,10 @@ from urllib.parse import quote
 
 from markupsafe import Markup
 
-from ...plugins.module_utils.host.text import printable
+from ...plugins.module_utils.host.text import TIME_UNITS, counted, duration, printable
 
 #: Characters of a value that are shown.
 MAX_LENGTH = 100_000
-UNITS = (("d", 86400), ("h", 3600), ("min", 60), ("s", 1))
 
 
 def displayable(value: object) -> object:
@@ -29,20 +28,6 @@ def displayable(value: object) -> object:
 def number(value: int) -> str:
     """Return a number with thousands separators."""
     return f"{value:,}"
-
-
-def counted(count: int, noun: str) -> str:
-    """Return a number with its noun."""
-    return f"{count:,} {noun}{'s' * (count != 1)}"
-
-
-def duration(seconds: float, units: int = 2) -> str:
-    """Return a duration in its largest units, such as `3 min 20 s`."""
-    parts, rest = [], int(seconds)
-    for name, size in [unit for unit in UNITS if unit[1] <= seconds][:units]:
-        count, rest = divmod(rest, size)
-        parts += [f"{count} {name}"] if count else []
-    return " ".join(parts) or "0 s"
 
 
 def moment(value: str | None) -> str:
@@ -89,7 +74,7 @@ def interval(schedule: str) -> str:
     if not (found := re.fullmatch(r"every (?:(\d+) days?, )?(\d+):(\d\d):(\d\d(?:\.\d+)?)", schedule)):
         return schedule
     return "every " + " ".join(
-        f"{float(count):g} {name}" for count, (name, _) in zip(found.groups("0"), UNITS, strict=True) if float(count)
+        f"{float(count):g} {name}" for count, (name, _) in zip(found.groups("0"), TIME_UNITS, strict=True) if float(count)
     )
 
 

@@ -8,10 +8,11 @@ from urllib.parse import unquote
 from flask import Blueprint, abort, redirect, request, url_for
 from werkzeug import Response
 
+from ...plugins.module_utils.host.text import counted
 from . import failures
 from .actions import Action
 from .context import application, console, filters, page
-from .formats import counted, task_id
+from .formats import task_id
 from .readings import Command
 from .state import dead_letters
 

@@ -1,5 +1,5 @@
 ---
-# Deletes the tasks and dead letters that `make status` reports as unread: those of removed applications, queues and brokers.
+# Deletes the tasks and dead letters that `celery-stack status` reports as unread: those of removed applications, queues and brokers.
 #   -e discard_sure=yes   without it, the data is only listed
 - name: Read which hosts belong to the deployment
   import_playbook: ../hosts.yml

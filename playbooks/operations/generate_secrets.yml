@@ -1,6 +1,6 @@
 ---
 # Fills the vault.yml of an inventory with random values for every name in vault.yml.example that has no value there.
-# What is there already stays, and an encrypted file stays encrypted. `make secrets` names the inventory itself, so that this
+# What is there already stays, and an encrypted file stays encrypted. `celery-stack secrets` names the inventory itself, so that this
 # play, and not Ansible, opens its vault, and can say how.
 - name: Create missing secrets
   hosts: localhost
@@ -19,7 +19,7 @@
     - name: Create random values for missing secrets
       celery_platform.stack.generate_secrets:
         inventory: "{{ __secrets_source | default(secrets_inventory) | default(omit, true) }}"
-        # Ansible's default inventory is unrelated to secrets_inventory. `make secrets` replaces it with localhost.
+        # Ansible's default inventory is unrelated to secrets_inventory. `celery-stack secrets` replaces it with localhost.
         sources: "{{ ansible_inventory_sources if secrets_inventory | default('') == '' or 'localhost,' in ansible_inventory_sources
           else [] }}"
       register: __secrets

@@ -14,8 +14,9 @@ from ansible.plugins.action import ActionBase
 from ansible_collections.celery_platform.stack.plugins.action import generate_secrets
 from ansible_collections.celery_platform.stack.plugins.callback.progress import OUTPUT
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requirements_file import BadRequirements
+from ansible_collections.celery_platform.stack.plugins.module_utils.host.text import one_line
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import initialization
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import Answers, InspectionError, printable
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import Answers, InspectionError
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.variable_files import EditError
 
 ARGUMENTS: dict[str, dict[str, Any]] = {
@@ -44,14 +45,14 @@ class ActionModule(ActionBase):
             (found,) = error.args
             if not arguments["questions"]:
                 raise AnsibleActionFail(f"{found.questions[0]} Nothing was created.") from None
-            questions = [asdict(one) | {"problem": printable(one.problem), "text": str(one)} for one in found.questions]
+            questions = [asdict(one) | {"problem": one_line(one.problem), "text": str(one)} for one in found.questions]
             Path(arguments["questions"]).write_text(json.dumps({"summary": found.summary, "questions": questions}))
             return result | {"asks": True}
         except (InspectionError, EditError, BadRequirements, OSError) as error:
             raise AnsibleActionFail(str(error)) from None
 
     def _announce(self, step: str) -> None:
-        self._display.display(f"{printable(step)} ...", stderr=True, caplevel=OUTPUT)
+        self._display.display(f"{one_line(step)} ...", stderr=True, caplevel=OUTPUT)
 
     def _propose(self, arguments: dict[str, Any], work: Path) -> dict[str, Any]:
         found, *_ = initialization.inspect(
@@ -64,7 +65,7 @@ class ActionModule(ActionBase):
             if python := found.settings.pop("celery_app_python", None):
                 found.undecided.append(f"Python: to use {python}, set image_python_base.")
         undecided = [
-            *(printable(text if not run or "celery-stack init" in run else f"{text} Run: {run}") for text, run in found.obstacles),
+            *(one_line(text if not run or "celery-stack init" in run else f"{text} Run: {run}") for text, run in found.obstacles),
             *found.undecided,
             # The example decides the broker.
             *(text for text in found.unchecked if not text.startswith("Broker:")),

@@ -53,6 +53,7 @@ from ansible import constants as C
 from ansible import context
 from ansible.plugins.callback.default import CallbackModule as Default
 from ansible.utils.color import ANSIBLE_COLOR
+from ansible_collections.celery_platform.stack.plugins.module_utils.host.text import duration, printable
 
 #: Columns of a part's name.
 NAME_WIDTH = 52
@@ -67,12 +68,6 @@ OUTPUT = -3
 COLORS = re.compile(r"\x1b\[[0-9;]*m")
 #: Keys of a result that say what went wrong, besides `msg`.
 DETAILS = ("stderr", "stdout", "module_stderr", "module_stdout", "reason")
-
-
-def duration(seconds: float) -> str:
-    """Return a time as it is read: `12 s`, `3 min 5 s`."""
-    minutes, rest = divmod(round(seconds), 60)
-    return f"{minutes} min {rest} s" if minutes else f"{rest} s"
 
 
 def failure_text(result: dict[str, Any]) -> str:
@@ -170,7 +165,7 @@ class CallbackModule(Default):
         if self._live and not self._plain:
             width = shutil.get_terminal_size().columns - 1
             text = f"{self._part} · {task}" if self._part else task
-            text = "".join(character if character.isprintable() else " " for character in text)
+            text = printable(text, replacement=" ")
             sys.stdout.write("\r\x1b[K" + (text if len(text) <= width else text[: width - 1] + "…"))
             sys.stdout.flush()
             self._shown = True

@@ -29,6 +29,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible_collections.celery_platform.stack.plugins.module_utils.host.text import printable
 
 from ..module_utils.builds.build_sandbox import own, seal
 from ..module_utils.host.load_errors import load_advice
@@ -40,7 +41,7 @@ def _run(command: Sequence[str], copy: Path, number: int) -> None:
     done = subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)  # noqa: S603
     if done.returncode:
         output = LOGIN.sub("://", done.stdout.decode(errors="replace"))[-2000:]
-        shown = "".join(character for character in output if character.isprintable() or character == "\n")
+        shown = printable(output, replacement="", keep="\n")
         problem = f"command {number} of celery_app_build_commands exited with status {done.returncode}:"
         raise OSError("\n".join([problem, shown, *load_advice(output)]))
 

@@ -99,10 +99,10 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
-from ..module_utils.host.text import printable
+from ..module_utils.host.text import counted, printable
 from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.migration import plain_control, plain_rabbitmq
-from ..module_utils.migration.plain_celery import MOST_NAMES, SOURCE, Contents, Source, counted, listed, shown
+from ..module_utils.migration.plain_celery import MOST_NAMES, SOURCE, Contents, Source, listed, shown
 from ..module_utils.migration.plain_redis import PlainRedis, client_uses, log_in
 from ..module_utils.migration.plain_selection import Selection
 from ..module_utils.rabbitmq.cli import RabbitError

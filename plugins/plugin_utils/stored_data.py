@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
+from ..module_utils.host.text import counted
 from ..module_utils.releases import deployed_revision
 from ..module_utils.storage import storage_rules
 from ..module_utils.storage.stored_items import SET_ASIDE
@@ -18,7 +19,7 @@ GROUPS = {"redis": (("redis", "redis_sentinel"), "redis_address"), "rabbitmq": (
 NOUNS = {"queued": "queued task", "scheduled": "scheduled task", "unacknowledged": "unacknowledged task", SET_ASIDE: "set-aside task"}
 #: Follows the remedy of a finding that includes set-aside tasks, because waiting does not resolve it.
 SET_ASIDE_REMEDY = " Set-aside tasks stay until you run `celery-platform backlog replay NAME` or `celery-platform backlog delete NAME`."
-#: Tasks of each queue whose content is read when the counts alone decide, and by `make status`.
+#: Tasks of each queue whose content is read when the counts alone decide, and by `celery-stack status`.
 SAMPLE = 200
 #: The Redis database of the broker, unless celery_app_broker_url names another.
 DEFAULT_DATABASE = "0"
@@ -143,7 +144,7 @@ def counted_items(rows: Iterable[Facts]) -> str:
     counts: Counter[str] = Counter()
     for row in rows:
         counts[NOUNS.get(row["kind"]) or row["kind"]] += row["count"]
-    return ", ".join(f"{count} {noun}{'' if count == 1 else 's'}" for noun, count in counts.items())
+    return ", ".join(counted(count, noun) for noun, count in counts.items())
 
 
 def _findings(plan: Facts, answers: Sequence[Facts], backups: Facts) -> Iterator[str]:

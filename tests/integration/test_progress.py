@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from ansible_collections.celery_platform.stack.plugins.callback.progress import duration
+from ansible_collections.celery_platform.stack.plugins.module_utils.host.text import duration
 
 from support import REPOSITORY
 from support.targets import only_in_test_all

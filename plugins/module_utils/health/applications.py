@@ -7,10 +7,10 @@ import re
 import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from typing import Any
 
-from ..host.text import printable
+from ..host.text import duration, printable
 from .findings import PROBLEM, Finding, unchecked
 from .rabbitmq import stalled_countdowns
 
@@ -120,13 +120,13 @@ class Application:
         age, idle = health.get("waits", {}).get("oldest", {}).get(name), health.get("work", {}).get("idle", {}).get(name, 0)
         if pause := queue.get("paused"):
             if pause.get("since") and self.longest_pause.is_exceeded(span := now - datetime.fromisoformat(pause["since"]).timestamp()):
-                text = f"queue {name} has been paused for {_duration(span)}"
+                text = f"queue {name} has been paused for {duration(span)}"
                 yield self._finding("CeleryQueuePausedTooLong", name, text, f"resume {shlex.quote(name)}{self._option}")
         elif queue["what"] == NO_CONSUMER:
             if not self.is_patient or age is None or age > STALL or self.queue_wait.is_exceeded(age, name):
                 yield self._finding("CeleryQueueStalled", name, f"queue {name} has {queue['waiting']} tasks and no consumer")
         elif idle > STALL and queue["waiting"] > queue.get("held", 0):
-            text = f"queue {name} has {queue['waiting']} tasks, but its workers have completed none for {_duration(idle)}"
+            text = f"queue {name} has {queue['waiting']} tasks, but its workers have completed none for {duration(idle)}"
             yield self._finding("CeleryQueueStalled", name, text)
         elif queue["consumers"] is not None and queue["consumers"] < (expected := self.consumers.get(name, 0)):
             yield self._finding("CeleryConsumersMissing", name, f"queue {name} has {queue['consumers']} of {expected} consumers")
@@ -185,23 +185,23 @@ class Application:
         elif age is None:
             yield unchecked("CeleryBeatStale", "", self._named("the schedule was not checked, because beat's report is not available"))
         elif age > BEAT_SILENCE:
-            yield self._finding("CeleryBeatStale", "", f"no beat has reported for {_duration(age)}")
+            yield self._finding("CeleryBeatStale", "", f"no beat has reported for {duration(age)}")
         elif (idle := schedule.get("tick_age") or 0) > 2 * self.beat_interval + BEAT_SILENCE:
-            yield self._finding("CeleryBeatStale", "", f"beat has not checked its schedule for {_duration(idle)}")
+            yield self._finding("CeleryBeatStale", "", f"beat has not checked its schedule for {duration(idle)}")
         else:
             for entry, seconds in schedule["overdue"].items():
                 if self.periodic_grace.is_exceeded(seconds, entry):
-                    yield self._finding("CeleryPeriodicTaskOverdue", entry, f"periodic task {entry} is overdue by {_duration(seconds)}")
+                    yield self._finding("CeleryPeriodicTaskOverdue", entry, f"periodic task {entry} is overdue by {duration(seconds)}")
 
     def _check_waits(self, waits: Row, queues: Sequence[Row]) -> Iterator[Finding]:
         # A remark already explains why the tasks of a queue wait.
         for name in (queue["name"] for queue in queues if not queue["what"]):
             if self.queue_wait.is_exceeded(age := waits["oldest"].get(name, 0), name):
-                yield self._finding("CeleryQueueLate", name, f"the oldest task in queue {name} has waited {_duration(age)}")
+                yield self._finding("CeleryQueueLate", name, f"the oldest task in queue {name} has waited {duration(age)}")
         if (age := waits["expired_lease"]) > LEASE_GRACE:
-            yield self._finding("CeleryLostTasksWait", "", f"a dead worker's tasks have not been requeued for {_duration(age)}")
+            yield self._finding("CeleryLostTasksWait", "", f"a dead worker's tasks have not been requeued for {duration(age)}")
         if self.longest_set_aside.is_exceeded(age := waits["set_aside"]):
-            yield self._finding("CeleryTasksSetAsideTooLong", "", f"tasks have been set aside for {_duration(age)}")
+            yield self._finding("CeleryTasksSetAsideTooLong", "", f"tasks have been set aside for {duration(age)}")
 
 
 def parse_answer(output: str) -> Any:
@@ -211,10 +211,6 @@ def parse_answer(output: str) -> Any:
 
 def _exceeds(runs: Mapping[str, Any], share: float, count: int) -> bool:
     return bool(runs["failed"] >= count and runs["failed"] > share * (runs["failed"] + runs["succeeded"]))
-
-
-def _duration(seconds: float) -> str:
-    return str(timedelta(seconds=int(seconds)))
 
 
 def _delivery(stalled: Sequence[str] | None) -> str:

@@ -43,11 +43,6 @@ def listed(names: Iterable[object], most: int = MOST_NAMES) -> str:
     return escaped_list(sorted(map(shown, names)), most)
 
 
-def counted(number: int, noun: str) -> str:
-    """Return a number with its noun, such as `1 task` or `2 tasks`."""
-    return f"{number} {noun}{'' if number == 1 else 's'}"
-
-
 class Source:
     """A Redis database or a RabbitMQ vhost.
 

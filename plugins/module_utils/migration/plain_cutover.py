@@ -20,10 +20,11 @@ from uuid import uuid4
 
 from ..host.audit_log import Lease
 from ..host.systemd_units import Systemd, UnitError, replace_file
+from ..host.text import counted
 from ..releases import timers
 from ..releases.revisions import linked_units, locked, remove_unit
 from . import plain_control, plain_services
-from .plain_celery import Source, counted, listed, shown
+from .plain_celery import Source, listed, shown
 from .plain_processes import ServiceError, Table
 from .plain_services import Shutdown
 from .plain_systemd import Unit

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from ..host.addresses import endpoint, resolve
-from ..host.text import escaped_list, printable
+from ..host.text import counted, escaped_list, printable
 from .acl import hashed, live_users
 from .client import CLIENT_NAME, Client
 from .takeover import Existing, administrator_passwords
@@ -97,7 +97,7 @@ class Preview:
         for client in clients:
             groups[int(client["db"]), client["user"], self.lockout(client)].append(client["addr"].rpartition(":")[0])
         lines = [
-            f"{len(addresses)} client{'s' * (len(addresses) != 1)} of the user {printable(user, LONGEST_NAME)} in database {database} at "
+            f"{counted(len(addresses), 'client')} of the user {printable(user, LONGEST_NAME)} in database {database} at "
             f"{escaped_list(sorted(set(addresses)), MOST_NAMES)} {f'will be locked out, because {reason}' if reason else 'can reconnect'}."
             for (database, user, reason), addresses in sorted(groups.items())
         ]
@@ -147,5 +147,5 @@ class TakeoverPreview(Preview):
             yield f"A failed takeover would lose these unsaved users: {escaped_list(unsaved, MOST_NAMES)}. Run CONFIG REWRITE or ACL SAVE."
         for name, value in list(self._client.info("keyspace").items())[:MOST_LINES]:
             keys = value.partition(",")[0].removeprefix("keys=")
-            yield f"Database {name.removeprefix('db')} keeps its {keys} key{'s' * (keys != '1')}."
+            yield f"Database {name.removeprefix('db')} keeps its {counted(int(keys), 'key')}."
         yield from self._lines(self.clients)

@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 from urllib.parse import unquote, urlsplit
 
 from ..formats.layout import ENCRYPTED
+from ..host.text import escaped_list
 from .stored_items import SET_ASIDE
 
 Row = Mapping[str, Any]
@@ -112,8 +113,7 @@ class Change(NamedTuple):
 
 def listed(names: Collection[str]) -> str:
     """Return some names for a message."""
-    more = f" and {len(names) - LISTED} more" if len(names) > LISTED else ""
-    return ", ".join(sorted(names)[:LISTED]) + more
+    return escaped_list(sorted(names), LISTED)
 
 
 def _by_content(test: Callable[[Row], bool | None]) -> Callable[[Row], bool | None]:

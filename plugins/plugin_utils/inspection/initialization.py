@@ -14,13 +14,14 @@ from pathlib import Path
 from typing import Any
 
 from ...module_utils.builds.requirements_file import without_logins
+from ...module_utils.host.text import one_line
 from .. import paths
 from ..inventories.variable_files import VariableFile
 from . import broker, commands, environment, hosts_file, inventory
 from .installation import Installation, install
 from .loading import Loaded
 from .proposal import propose
-from .questions import INIT, Answers, InspectionError, Obstacle, Question, listed, printable
+from .questions import INIT, Answers, InspectionError, Obstacle, Question, listed
 from .rehearsal import deployed_variables, rehearse
 from .request import ANSWERS, COMMANDS, Request
 from .result import Proposal
@@ -94,7 +95,7 @@ def _schedule_warning(found: Proposal, loaded: Loaded) -> list[str]:
     if not (tasks or "celery_beat_scheduler" in found.settings or loaded.marked.scheduler):
         return []
     return [
-        printable(
+        one_line(
             f"Warning: the deploy starts beat, which runs the application's schedule{tasks and f' ({tasks})'}. These tasks can reach real "
             "services from the lab. To prevent that, remove the group celery_beat from hosts.yml, and add "
             "host_checks_ignored: [CeleryBeatMissing] to main.yml."
@@ -244,10 +245,10 @@ class Initialization:
         if (vault := self.folder / environment.VAULT).exists() and b"$ANSIBLE_VAULT" not in vault.read_bytes():
             remarks.append("Secrets: before you commit, run `celery-stack vault encrypt`. From then on, add --ask-vault-pass.")
         yield from ["", "Remarks:"] if remarks else []
-        yield from (f"  - {self._localized(printable(remark))}" for remark in dict.fromkeys(remarks))
+        yield from (f"  - {self._localized(one_line(remark))}" for remark in dict.fromkeys(remarks))
         if self.source:
             yield from ("", "Not checked or not carried over:")
-            yield from (f"  - {self._localized(printable(text))}" for text in (*found.unchecked, NEVER_CHECKED))
+            yield from (f"  - {self._localized(one_line(text))}" for text in (*found.unchecked, NEVER_CHECKED))
         yield from ("", *warnings)
         if found.obstacles:
             yield self._localized(f"Not ready to deploy. Remove these obstacles, and then repeat `{INIT}`:")

@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Any
 
 from ...module_utils.builds.requirements_file import without_logins
+from ...module_utils.host.text import one_line
 from ..inventories.variable_files import dump
 from . import env_file
-from .questions import printable
 from .result import Proposal
 
 MAIN = "group_vars/all/main.yml"
@@ -61,7 +61,7 @@ def differences(proposal: Proposal, current: Mapping[str, Any]) -> Iterator[str]
                     yield _difference(f"{name}.{key}", value, "****" if is_hidden else plain.get(key))
         elif isinstance(found, list) and isinstance(present, list):
             if missing := [item for item in found if item not in present]:
-                yield printable(f"{name}: the inventory lacks {json.dumps(missing)}")
+                yield one_line(f"{name}: the inventory lacks {json.dumps(missing)}")
         elif isinstance(found, dict) and isinstance(present, dict):
             yield from (_difference(f"{name}.{key}", value, present.get(key)) for key, value in found.items() if present.get(key) != value)
         elif found != present:
@@ -70,4 +70,4 @@ def differences(proposal: Proposal, current: Mapping[str, Any]) -> Iterator[str]
 
 def _difference(name: str, found: object, present: object) -> str:
     shown = "no value" if present is None else without_logins(json.dumps(present, default=str))
-    return printable(f"{name}: found {json.dumps(found)}, but the inventory has {shown}")
+    return one_line(f"{name}: found {json.dumps(found)}, but the inventory has {shown}")

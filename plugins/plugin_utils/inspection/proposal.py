@@ -8,12 +8,13 @@ from pathlib import Path
 
 from ...module_utils.builds.build_system import pyproject
 from ...module_utils.host import load_errors
+from ...module_utils.host.text import one_line
 from ..inventories.application_environment import PLAIN, escaped
 from . import broker, database, native, variables, verdict, workers
 from .commands import SETTINGS
 from .installation import DEBIAN_PYTHONS, Installation
 from .loading import CONNECTION_ERROR, READ_ONLY, Loaded, examine, run
-from .questions import Obstacle, listed, printable
+from .questions import Obstacle, listed
 from .result import Proposal
 from .search import DEVELOPMENT, Findings
 
@@ -60,8 +61,8 @@ def propose(installation: Installation, *, has_cache: bool = True) -> tuple[Prop
         )
     proposal.unchecked += [f"Inspection: init could not read {gap}. Review the settings that depend on it." for gap in loaded.marked.gaps]
     proposal.unchecked[:0] = [*_system_packages(proposal, installation), *broker.remarks(installation, loaded)]
-    proposal.undecided, proposal.unchecked = list(map(printable, proposal.undecided)), list(map(printable, proposal.unchecked))
-    proposal.summary = [f"{label:<13}{printable(text)}" for label, text in _summary(proposal, installation, loaded) if text]
+    proposal.undecided, proposal.unchecked = list(map(one_line, proposal.undecided)), list(map(one_line, proposal.unchecked))
+    proposal.summary = [f"{label:<13}{one_line(text)}" for label, text in _summary(proposal, installation, loaded) if text]
     return proposal, loaded
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from ...module_utils.host.text import escaped_list
+from ...module_utils.host.text import escaped_list, one_line
 
 if TYPE_CHECKING:
     from .commands import Command
@@ -68,14 +68,9 @@ class Question(InspectionError):
     def __str__(self) -> str:
         """Return the problem and the option."""
         candidates = f" Candidates: {listed(self.choices)}." if self.choices else ""
-        return printable(f"{self.problem} Choose or confirm with --{self.option} (init_{self.option}).{candidates}")
+        return one_line(f"{self.problem} Choose or confirm with --{self.option} (init_{self.option}).{candidates}")
 
 
 def listed(names: Iterable[str], limit: int = LISTED) -> str:
     """Return a sorted list of at most `limit` names, and the number of the others."""
     return escaped_list(sorted(names), limit)
-
-
-def printable(text: str) -> str:
-    """Return text from an application as one line without control characters."""
-    return " ".join("".join(character if character.isprintable() else " " for character in text).split())

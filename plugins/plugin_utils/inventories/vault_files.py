@@ -21,7 +21,7 @@ _PARTS = ("group_vars", "host_vars")
 
 @dataclass(frozen=True)
 class Target:
-    """The files that `make secrets` works with."""
+    """The files that `celery-stack secrets` works with."""
 
     vault: Path
     example: Path

@@ -1,4 +1,4 @@
-"""The plain Celery deployment that `make migrate` replaces (docs/how-to/migration.md)."""
+"""The plain Celery deployment that `celery-stack migrate` replaces (docs/how-to/migration.md)."""
 
 from __future__ import annotations
 

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from ...module_utils.host.text import table
+from ...module_utils.host.text import duration, table
 from ..commands import command
 from ..identity.backups import Backup, backups_in, file_name
 
@@ -37,7 +37,7 @@ def backup_name(time: float, deployment: str = "") -> str:
 
 
 def backup_time(path: str) -> int:
-    """Return the time in a backup's file name, or 0 if `make backup` did not name the file."""
+    """Return the time in a backup's file name, or 0 if `celery-stack backup` did not name the file."""
     return Backup.at(Path(path)).time
 
 
@@ -60,12 +60,6 @@ def redis_masters(roles: Mapping[str, Mapping[str, Any]]) -> list[str]:
     """Return the hosts that may be the master. A former master that has just restarted also claims the role, but has no replicas."""
     masters = [host for host, role in roles.items() if role.get("rank") == 1]
     return [host for host in masters if roles[host]["replicas"]] or masters
-
-
-def duration(seconds: float) -> str:
-    """Return a duration in its largest unit that gives at least two, such as `26 hours`."""
-    size, unit = next((pair for pair in ((86400, "days"), (3600, "hours"), (60, "minutes")) if seconds >= 2 * pair[0]), (1, "seconds"))
-    return f"{max(int(seconds // size), 0)} {unit}"
 
 
 def backup_health(

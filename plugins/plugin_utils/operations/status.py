@@ -12,6 +12,7 @@ from typing import Any
 from ...module_utils.health.applications import parse_answer
 from ...module_utils.health.findings import Finding, distinct, failed
 from ...module_utils.health.units import PATTERNS
+from ...module_utils.host.text import counted
 from ..commands import command
 from ..model.section import as_data
 from ..model.topology import is_placed_once
@@ -83,7 +84,7 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
 
 def _report(status: Mapping[str, Any], options: Mapping[str, Any], notes: Sequence[str], coloured: bool) -> Report:
     failing = [text for text in status["problems"] if options["strict"] or text not in status["nonblocking_problems"]]
-    count = f"{output.counted(len(failing), 'problem')} found"
+    count = f"{counted(len(failing), 'problem')} found"
     error = "\n- ".join([f"{count}:", *failing])
     if options["format"] == "json":
         text = json.dumps(status, indent=4, sort_keys=True)

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ...module_utils.host.text import escaped_list, table
+from ...module_utils.host.text import escaped_list, runtime, table
 
 HEADINGS = ("RUNS", "ERRORS", "FAILED", "RETRIED", "MEDIAN", "P95", "WAIT MEDIAN", "WAIT P95", "TOTAL TIME", "TASK")
 #: Hosts and gaps that a note lists.
@@ -14,16 +14,6 @@ MAX_HOSTS, MAX_GAPS = 10, 3
 COLUMNS = "Errors are the share of runs that failed or were retried. Median and p95, the 95th percentile, are a run's duration."
 GAPS = "A host records nothing while its workers are stopped, or run a release that was built before version 0.7.0."
 WAITS = "A wait is known only if the message records when it was sent. Messages on RabbitMQ, and those from plain Celery, do not."
-
-
-def seconds(value: float | None) -> str:
-    """Return a time in its largest unit, or `unknown` for None."""
-    if value is None:
-        return "unknown"
-    for unit, size in (("h", 3600), ("min", 60), ("s", 1), ("ms", 0.001)):
-        if (count := value / size) >= 1:
-            return f"{count:,.{int(count < 10 and unit != 'ms')}f} {unit}"
-    return "<1 ms"
 
 
 def share(value: float) -> str:
@@ -69,8 +59,8 @@ def formatted(application: str, figures: Mapping[str, Any]) -> str:
 def _row(task: Mapping[str, Any]) -> list[str]:
     mark = "*" * (0 < task["wait"]["runs"] < task["runs"])
     counts = [f"{task['runs']:,}", share(task["error_share"]), f"{task['failed']:,}", f"{task['retried']:,}"]
-    times = [seconds(task[kind][key]) + mark * (kind == "wait") for kind in ("duration", "wait") for key in ("median", "p95")]
-    return [*counts, *times, seconds(task["total_seconds"]), task["name"]]
+    times = [runtime(task[kind][key]) + mark * (kind == "wait") for kind in ("duration", "wait") for key in ("median", "p95")]
+    return [*counts, *times, runtime(task["total_seconds"]), task["name"]]
 
 
 def _spans(gaps: Sequence[Mapping[str, str]]) -> str:

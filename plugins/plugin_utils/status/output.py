@@ -8,7 +8,7 @@ from typing import Any
 
 from ...module_utils.health.applications import NO_CONSUMER, STALLED
 from ...module_utils.health.findings import BLOCKING, PROBLEM, Finding
-from ...module_utils.host.text import printable, table
+from ...module_utils.host.text import counted, printable, table
 from ..commands import command
 from .clusters import Group
 from .hosts import HostState, running_releases
@@ -22,11 +22,6 @@ LEVELS = {"problem": ("problems", "problem"), "unknown": ("unknown", "unknown re
 #: The lines of a healthy deployment's summary.
 MAX_LINES = 25
 NO_ANSWER = "No host answered, so the status is unknown."
-
-
-def counted(count: int, noun: str) -> str:
-    """Return a number with its noun."""
-    return f"{count} {noun}{'s' * (count != 1)}"
 
 
 def document(

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ...module_utils.migration.plain_celery import counted
+from ...module_utils.host.text import counted
 from ..commands import command
 
 Facts = Mapping[str, Any]
 
 
 def unmigrated_tasks(unprefixed: Sequence[Facts], application: Facts, tasks: Sequence[str] | None, old_broker: Facts) -> list[str]:
-    """Return the problems of one application for `make status`."""
+    """Return the problems of one application for `celery-stack status`."""
     name = application["name"]
     problems = [f"The old broker of {name} cannot be checked for unread tasks. {problem}" for problem in old_broker.get("problems", [])]
     if old_broker.get("unread"):
