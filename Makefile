@@ -15,8 +15,9 @@ $(foreach name,$(OPTIONS),$(eval export CELERY_STACK_MAKE_$(name) := $$(value $(
 $(foreach name,ARGS $(filter-out ENV,$(OPTIONS)),$(eval override $(name) := $$(value $(name))))
 
 .DEFAULT_GOAL := help
-.PHONY: help lab-hosts deploy demo status dead-letters pause resume backlog periodic limits history unlock discard releases rollback \
-  maintain drain undrain backup restore rotate create-ca replace-ca upgrade drill compose console ssh environment secrets vendor destroy migrate clean
+OPERATIONS := lab-hosts deploy demo status dead-letters pause resume backlog periodic limits history unlock discard releases rollback \
+  maintain drain undrain backup restore rotate create-ca replace-ca upgrade drill compose console ssh environment secrets vendor destroy migrate
+.PHONY: help clean $(OPERATIONS)
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^##@ / {print "\n" substr($$0, 5)} /^[a-z-]+:.*## / {printf "  make %-15s%s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -25,105 +26,43 @@ help: ## List the targets
 	@echo 'ARGS=… is passed to ansible-playbook. $(BIN)/celery-stack --help lists further operations.'
 
 ##@ Set up
-environment: $(VENV)/controller ## Create inventories/<ENV> from an example (FROM=production, quickstart, compose; SOURCE=<application to inspect>)
-	@$(STACK) $@
-
-secrets: $(VENV)/controller ## Generate missing secrets for ENV
-	@$(STACK) $@ $(ARGS)
-
-create-ca: $(VENV)/controller ## Create the private CA in advance, for deploys from CI (NEXT=yes before replace-ca)
-	@$(STACK) $@ $(ARGS)
-
-lab-hosts: $(VENV)/controller
-	@$(STACK) $@ $(ARGS)
-
-deploy: $(VENV)/controller ## Deploy all services to ENV, starting its lab hosts if it has any (KEEP_RELEASE=yes, ABANDON=<application>,…)
-	@$(STACK) $@ $(ARGS)
-
-demo: $(VENV)/controller ## Send tasks through all queues and show their results
-	@$(STACK) $@ $(ARGS)
-
-compose: $(VENV)/controller ## Run an application and its broker in containers
-	@$(STACK) $@ $(ARGS)
-
-console: $(VENV)/controller ## Open queues, failed tasks and workers in a browser
-	@$(STACK) $@ $(ARGS)
-
-ssh: $(VENV)/controller ## Open a shell on a host (HOST=)
-	@$(STACK) $@ $(ARGS)
-
-vendor: $(VENV)/controller ## Download packages for hosts without internet access
-	@$(STACK) $@ $(ARGS)
-
-destroy: $(VENV)/controller ## Remove the lab hosts of ENV
-	@$(STACK) $@ $(ARGS)
+environment: ## Create inventories/<ENV> from an example (FROM=production, quickstart, compose; SOURCE=<application to inspect>)
+secrets: ## Generate missing secrets for ENV
+create-ca: ## Create the private CA in advance, for deploys from CI (NEXT=yes before replace-ca)
+deploy: ## Deploy all services to ENV, starting its lab hosts if it has any (KEEP_RELEASE=yes, ABANDON=<application>,…)
+demo: ## Send tasks through all queues and show their results
+compose: ## Run an application and its broker in containers
+console: ## Open queues, failed tasks and workers in a browser
+ssh: ## Open a shell on a host (HOST=)
+vendor: ## Download packages for hosts without internet access
+destroy: ## Remove the lab hosts of ENV
 
 ##@ Operate
-status: $(VENV)/controller ## Show services, queues and problems; fail if there are any (FORMAT=json)
-	@$(STACK) $@ $(ARGS)
-
-dead-letters: $(VENV)/controller ## List permanently failed tasks (DO='show ID', 'replay ID' or 'purge ID'; APP=)
-	@$(STACK) $@ $(ARGS)
-
-pause: $(VENV)/controller ## Stop all workers from consuming QUEUE (REASON=, APP=, FORMAT=json)
-	@$(STACK) $@ $(ARGS)
-
-resume: $(VENV)/controller ## Let the workers consume QUEUE again (APP=, FORMAT=json)
-	@$(STACK) $@ $(ARGS)
-
-backlog: $(VENV)/controller ## Count waiting tasks by name (DO='set-aside NAME', 'list', 'replay NAME' or 'delete NAME'; QUEUE=, APP=)
-	@$(STACK) $@ $(ARGS)
-
-periodic: $(VENV)/controller ## List periodic tasks with their last and next runs (DO='run NAME', APP=, FORMAT=json)
-	@$(STACK) $@ $(ARGS)
-
-limits: $(VENV)/controller ## Show the concurrency limits and the tasks that hold their slots (APP=, FORMAT=json)
-	@$(STACK) $@ $(ARGS)
-
-discard: $(VENV)/controller ## Delete tasks that no worker will read (SURE=yes)
-	@$(STACK) $@ $(ARGS)
-
-releases: $(VENV)/controller ## List the releases installed on the hosts
-	@$(STACK) $@ $(ARGS)
-
-history: $(VENV)/controller ## Show who ran which operation, and who holds the deploy lock (FORMAT=json)
-	@$(STACK) $@ $(ARGS)
-
-unlock: $(VENV)/controller ## Remove the deploy lock from the hosts, which stops the run that holds it
-	@$(STACK) $@ $(ARGS)
-
-rollback: $(VENV)/controller ## Switch to the previous release (TO=<release>, APP=, ABANDON=<application>,…)
-	@$(STACK) $@ $(ARGS)
-
-drain: $(VENV)/controller ## Let HOST finish its active tasks and stop accepting new tasks
-	@$(STACK) $@ $(ARGS)
-
-undrain: $(VENV)/controller ## Let HOST accept tasks again
-	@$(STACK) $@ $(ARGS)
-
-maintain: $(VENV)/controller ## Renew certificates, take the backup and show the status; run it daily
-	@$(STACK) $@ $(ARGS)
-
-backup: $(VENV)/controller ## Write an encrypted Redis backup to backups/<ENV>
-	@$(STACK) $@ $(ARGS)
-
-restore: $(VENV)/controller ## Restore the latest backup (FILE=; MERGE=yes if Redis already has tasks; AGAIN=yes; ORIGIN=<ID>)
-	@$(STACK) $@ $(ARGS)
-
-rotate: $(VENV)/controller ## Replace passwords and keys without downtime (SECRETS=<glob>,…, PAUSE=yes)
-	@$(STACK) $@ $(ARGS)
-
-replace-ca: $(VENV)/controller ## Replace the private CA and all certificates without downtime
-	@$(STACK) $@ $(ARGS)
-
-upgrade: $(VENV)/controller ## Upgrade Debian packages host by host
-	@$(STACK) $@ $(ARGS)
-
-migrate: $(VENV)/controller ## Report what a plain Celery deployment holds; with SURE=yes, stop its units and move its tasks
-	@$(STACK) $@ $(ARGS)
-
+status: ## Show services, queues and problems; fail if there are any (FORMAT=json)
+dead-letters: ## List permanently failed tasks (DO='show ID', 'replay ID' or 'purge ID'; APP=)
+pause: ## Stop all workers from consuming QUEUE (REASON=, APP=, FORMAT=json)
+resume: ## Let the workers consume QUEUE again (APP=, FORMAT=json)
+backlog: ## Count waiting tasks by name (DO='set-aside NAME', 'list', 'replay NAME' or 'delete NAME'; QUEUE=, APP=)
+periodic: ## List periodic tasks with their last and next runs (DO='run NAME', APP=, FORMAT=json)
+limits: ## Show the concurrency limits and the tasks that hold their slots (APP=, FORMAT=json)
+discard: ## Delete tasks that no worker will read (SURE=yes)
+releases: ## List the releases installed on the hosts
+history: ## Show who ran which operation, and who holds the deploy lock (FORMAT=json)
+unlock: ## Remove the deploy lock from the hosts, which stops the run that holds it
+rollback: ## Switch to the previous release (TO=<release>, APP=, ABANDON=<application>,…)
+drain: ## Let HOST finish its active tasks and stop accepting new tasks
+undrain: ## Let HOST accept tasks again
+maintain: ## Renew certificates, take the backup and show the status; run it daily
+backup: ## Write an encrypted Redis backup to backups/<ENV>
+restore: ## Restore the latest backup (FILE=; MERGE=yes if Redis already has tasks; AGAIN=yes; ORIGIN=<ID>)
+rotate: ## Replace passwords and keys without downtime (SECRETS=<glob>,…, PAUSE=yes)
+replace-ca: ## Replace the private CA and all certificates without downtime
+upgrade: ## Upgrade Debian packages host by host
+migrate: ## Report what a plain Celery deployment holds; with SURE=yes, stop its units and move its tasks
 drill: $(VENV)/drill ## Inject a fault under load and write a report (FAULT=)
-	@$(STACK) $@ $(ARGS)
+
+$(OPERATIONS): %: $(VENV)/controller
+	@$(STACK) $* $(ARGS)
 
 # Other checkouts may use an image that was built here: it is kept as long as one of their hosts does.
 clean: $(VENV)/controller ## Remove labs, images, virtual environment and caches of this checkout
@@ -147,9 +86,9 @@ $(VENV)/controller: requirements.txt
 	@ln -sf ../../scripts/celery-stack $(BIN)/celery-stack
 	@touch $@
 
-$(VENV)/drill: requirements-drill.txt $(VENV)/controller
+$(VENV)/drill: .config/requirements-drill.txt $(VENV)/controller
 	@echo "Installing the plotting libraries into $(VENV) …"
-	@$(INSTALL) requirements-drill.txt
+	@$(INSTALL) .config/requirements-drill.txt
 	@touch $@
 
 -include .config/development.mk

@@ -1,7 +1,7 @@
 ---
 namespace: celery_platform
 name: stack
-version: 0.9.0
+version: 0.10.0
 readme: README.md
 authors: [The Celery Platform authors]
 description: Run Celery in production on Debian hosts, with Redis or RabbitMQ, sandboxed workers, monitoring and rolling deploys.
@@ -17,8 +17,7 @@ build_ignore: [
   # Hidden files, including lab state and .venv
   ".*", "*/.*",
   # Tests and development tools
-  tests, "*/tests", molecule, extensions, bench, scripts, conftest.py, CONTRIBUTING.md,
-  mkdocs.yml, mypy.ini, pyproject.toml, "requirements-*.txt",
+  tests, "*/tests", molecule, scripts, conftest.py, CONTRIBUTING.md, mypy.ini, pyproject.toml,
   # The entry points of a clone
   Makefile, ansible.cfg, collections, site.yml,
   # Inventories

@@ -20,7 +20,7 @@ GALAXY = yaml.safe_load((ROOT / "galaxy.yml").read_text())
 COLLECTION = f"ansible_collections/{GALAXY['namespace']}/{GALAXY['name']}"
 IGNORED = re.compile("|".join(map(fnmatch.translate, [*GALAXY["build_ignore"], "*/__pycache__", "galaxy.yml", "PKG-INFO"])))
 #: The files outside the collection from which a source distribution builds the wheel.
-BUILD_FILES = ("galaxy.yml", "requirements-drill.txt", "scripts/build_wheel.py", "scripts/celery_stack.py")
+BUILD_FILES = ("galaxy.yml", ".config/requirements-drill.txt", "scripts/build_wheel.py", "scripts/celery_stack.py")
 
 
 def _walk(directory: Path) -> Iterator[Path]:
@@ -54,7 +54,7 @@ class Metadata(MetadataHookInterface):
         metadata["version"] = GALAXY["version"]
         # Vendoring runs pip, which uv and pipx leave out of a tool's environment.
         metadata["dependencies"] = [*requirements("requirements.txt"), "pip>=23"]
-        metadata["optional-dependencies"] = {"drill": requirements("requirements-drill.txt")}
+        metadata["optional-dependencies"] = {"drill": requirements(".config/requirements-drill.txt")}
 
 
 class Build(BuildHookInterface):

@@ -26,8 +26,8 @@ class NoInlineHtml(Extension):
 
 
 def repository(config: MkDocsConfig) -> Path:
-    """Return the directory that contains mkdocs.yml."""
-    return Path(config.config_file_path).resolve().parent
+    """Return the root of the repository."""
+    return Path(config.docs_dir).resolve().parent
 
 
 def expand_globs(entries: list[Any], root: Path) -> Iterator[Any]:

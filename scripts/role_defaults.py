@@ -15,7 +15,7 @@ import yaml
 
 ROLES = Path(__file__).parents[1] / "roles"
 HEAD = "---\n# `make docs` generates the comments from meta/argument_specs.yml. Edit only the values here.\n\n"
-#: The line length that .yamllint allows.
+#: The line length that .config/yamllint.yml allows.
 WIDTH = 140
 #: Marks the position of a variable that has no default.
 PLACEHOLDER = re.compile(r"# (\w+):")

@@ -1,4 +1,4 @@
-"""Tag the commit of each released version that tests/api/releases lists. No tag is moved or pushed."""
+"""Tag the commit of each released version that tests/releases.toml lists. No tag is moved or pushed."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def main() -> None:
         if not tagged:
             missing[tag] = commit
         elif tagged != commit:
-            sys.exit(f"{tag} names {tagged[:7]}, but tests/api/releases/{version}.txt names {released}. Correct one of them.")
+            sys.exit(f"{tag} names {tagged[:7]}, but tests/releases.toml names {released}. Correct one of them.")
     for tag, commit in missing.items():
         subprocess.run(["git", "tag", "--annotate", "--message", f"Celery Platform {tag[1:]}", tag, commit], cwd=ROOT, check=True)  # noqa: S603, S607
         print(f"Tagged {commit[:7]} as {tag}.")

@@ -8,11 +8,12 @@ import os
 import shutil
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 CHECKOUT = Path(__file__).resolve().parents[1]
 #: The commit of each released version, oldest first, from the header of its list of names.
-RELEASES = {file.stem: file.read_text().split("`")[1].split()[-1] for file in sorted((CHECKOUT / "tests/api/releases").glob("*.txt"))}
+RELEASES: dict[str, str] = tomllib.loads((CHECKOUT / "tests/releases.toml").read_text())
 #: The Debian packages that tests use, each with its programs or files.
 PACKAGES = {
     "age": ("age", "age-keygen"),

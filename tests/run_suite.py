@@ -24,12 +24,12 @@ SUITES: dict[str, dict[str, Any]] = tomllib.loads((CHECKOUT / "tests/suites.toml
 
 
 def resolve(name: str) -> list[str]:
-    """Return the targets or the suites that a name or an alias stands for."""
+    """Return the targets or the suites that a name stands for."""
     if name == "release":
         return ["test", "features", *(target for target in TARGETS if target.startswith("release-"))]
-    if name in TARGETS:
+    if name in TARGETS or name in SUITES:
         return [name]
-    return [found for found, suite in SUITES.items() if name == found or name in suite.get("aliases", ())]
+    return []
 
 
 def selection(name: str) -> list[str]:

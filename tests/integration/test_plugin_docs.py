@@ -126,11 +126,9 @@ def test_filter_options_match_the_signature() -> None:
         assert actual == {key: [] if one.default == () else one.default for key, one in parameters.items()}, name
 
 
-def test_released_plugins_are_internal_unless_the_manual_offers_them() -> None:
-    section = (REPOSITORY / "docs/reference/public-interface.md").read_text().partition("## Internal plugins")[2].partition("\n## ")[0]
-    snapshots = "".join(file.read_text() for file in (REPOSITORY / "tests/api/releases").glob("*.txt"))
+def test_manual_offers_the_public_plugins() -> None:
+    page = (REPOSITORY / "docs/reference/public-interface.md").read_text()
+    listed = (REPOSITORY / "docs/reference/public-names.txt").read_text()
     for kind in ("module", "lookup", "filter"):
-        released = set(re.findall(rf"(?m)^{kind} (\w+)", snapshots))
-        unmarked = {name for name, entry in documented(kind).items() if not entry["doc"]["short_description"].endswith("(internal)")}
-        (row,) = re.findall(rf"(?m)^\| {kind.title()}s \|.*", section)
-        assert unmarked & released == set(re.findall(r"`(\w+)`", row))
+        (row,) = re.findall(rf"(?m)^\| {kind.title()}s \|.*", page)
+        assert set(re.findall(rf"(?m)^{kind} (\w+)", listed)) == set(re.findall(r"`(\w+)`", row))

@@ -147,7 +147,7 @@ def test_conflicting_tag_stops_the_tagging(clone: Path) -> None:
 
     tagged = shell(clone, "make tags")
 
-    assert (tagged.returncode, "tests/api/releases/0.3.0.txt names" in tagged.stderr) == (2, True)
+    assert (tagged.returncode, "tests/releases.toml names" in tagged.stderr) == (2, True)
     assert succeed(clone, "git tag") == "v0.3.0\n"
 
 

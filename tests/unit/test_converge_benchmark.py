@@ -13,7 +13,7 @@ from support import REPOSITORY
 
 @pytest.fixture
 def bench(monkeypatch, tmp_path):
-    monkeypatch.setattr(sys, "path", [str(REPOSITORY / "bench"), *sys.path])
+    monkeypatch.setattr(sys, "path", [str(REPOSITORY / "scripts/bench"), *sys.path])
     module = importlib.import_module("against_release")
     monkeypatch.setattr(module, "DIRECTORY", tmp_path)
     for name in ("quickstart", "lab"):

@@ -15,10 +15,8 @@ SUITES = RUNNER["SUITES"]
 TABLE = """
 [first]
 scenarios = ["broken:trixie", "NAME=value working:trixie"]
-aliases = ["both"]
 [second]
 scenarios = ["working:bookworm"]
-aliases = ["both"]
 """
 TARGETS = """
 test.host = { command = "false", needs = ["lab"] }
@@ -83,7 +81,7 @@ def runner(tmp_path):
     ("name", "ran", "status"),
     [
         ("second", ["working:bookworm yes"], 0),
-        ("both", ["broken:trixie yes", "working:trixie yes value", "working:bookworm yes"], 1),
+        ("first", ["broken:trixie yes", "working:trixie yes value"], 1),
         ("unknown", [], 1),
     ],
 )

@@ -22,7 +22,7 @@ def run(benchmark: Path, folder: Path, *arguments: str) -> str:
 @pytest.mark.parametrize("name", ["peers.py", "scale.py"])
 def test_long_benchmark_imports_and_parses_its_options(name, tmp_path):
     """A real run rewrites docs/explanation/peers.md or starts a lab, so it is left to `make bench` and `make bench-scale`."""
-    assert run(REPOSITORY / "bench" / name, tmp_path, "--help").startswith(f"usage: {name}")
+    assert run(REPOSITORY / "scripts/bench" / name, tmp_path, "--help").startswith(f"usage: {name}")
 
 
 @only_in_test_all
@@ -42,7 +42,7 @@ def test_long_benchmark_imports_and_parses_its_options(name, tmp_path):
     ids=["exporter", "gevent_pool", "leases", "limits", "redis_transport"],
 )
 def test_benchmark_reports_a_measurement(name, options, result, tmp_path):
-    output = run(REPOSITORY / f"bench/{name}.py", tmp_path, *options.split())
+    output = run(REPOSITORY / f"scripts/bench/{name}.py", tmp_path, *options.split())
     assert re.search(result, output), output
 
 
@@ -51,7 +51,7 @@ def test_throughput_is_compared_with_an_earlier_version(tmp_path: Path) -> None:
     earlier = shutil.copytree(REPOSITORY / "runtime/src", tmp_path / "earlier")
     with (earlier / "celery_platform/worker.py").open("a") as file:
         file.write(f"\nopen({str(tmp_path / 'ran')!r}, 'w').close()\n")
-    told = run(REPOSITORY / "bench/throughput.py", tmp_path, "--tasks=100", "--pairs=1", "--before=earlier").splitlines()
+    told = run(REPOSITORY / "scripts/bench/throughput.py", tmp_path, "--tasks=100", "--pairs=1", "--before=earlier").splitlines()
 
     assert told[0].split() == ["before/s", "package/s", "ratio"]
     assert told[-1].startswith("median ratio")

@@ -78,7 +78,7 @@ STEPS = {
     "backlog replay": Step("absent --dry-run", "0 tasks named absent would be replayed", "redis"),
     "backlog delete": Step("absent --yes", "0 tasks named absent were deleted", "redis"),
     "requeue-legacy": Step("", "0 tasks requeued"),
-    # CHANGELOG.md prescribes the administrator. The repaired tasks are published as the application's user.
+    # The upgrade guide prescribes the administrator. The repaired tasks are published as the application's user.
     "repair-delays start": Step(ADMINISTRATOR, "0 tasks repaired", "rabbitmq"),
     "repair-delays finish": Step(f"--retry-interval=1 {ADMINISTRATOR}", "0 tasks repaired", "rabbitmq"),
 }

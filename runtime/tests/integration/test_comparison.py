@@ -1,4 +1,4 @@
-"""The parts of bench/peers.py: the delaying proxy, the fairness checks and the paired ratios."""
+"""The parts of scripts/bench/peers.py: the delaying proxy, the fairness checks and the paired ratios."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ import pytest
 from support import REPOSITORY
 from support.targets import only_in_test_all
 
-sys.path.append(str(REPOSITORY / "bench"))
+sys.path.append(str(REPOSITORY / "scripts/bench"))
 
 from comparison import fairness, rendered, report, sizing
 from comparison.contenders import CONTENDERS, Contender

@@ -1,4 +1,4 @@
-"""Measure how soon the task of a killed worker runs again, and what leases cost: `python bench/leases.py [--kills 20]`.
+"""Measure how soon the task of a killed worker runs again, and what leases cost: `python scripts/bench/leases.py [--kills 20]`.
 
 Two workers on a Redis of its own; each kill takes about the seconds of a lease.
 """

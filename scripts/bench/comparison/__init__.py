@@ -1,4 +1,4 @@
-"""The parts of bench/peers.py, and the method behind the figures in docs/explanation/peers.md.
+"""The parts of scripts/bench/peers.py, and the method behind the figures in docs/explanation/peers.md.
 
 Every contender runs the same synchronous task, which takes a 1 KiB argument and appends one line to a local file. Within a scenario, the
 contenders run in turn, and the order alternates between rounds.

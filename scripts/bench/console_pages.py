@@ -1,6 +1,6 @@
 """Time the console's pages with a large backlog, against a lab that runs the example application.
 
-    .venv/bin/python bench/console_pages.py inventories/quickstart
+    .venv/bin/python scripts/bench/console_pages.py inventories/quickstart
 
 The benchmark pauses and fills the queue `batch`, and adds dead letters. It then replays them through the console, and purges that queue.
 """

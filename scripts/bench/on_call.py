@@ -1,6 +1,6 @@
 """Compare the duration of the on-call commands with a released commit, against an inventory that is already deployed.
 
-    .venv/bin/python bench/on_call.py inventories/quickstart [-- OPTIONS OF ANSIBLE]
+    .venv/bin/python scripts/bench/on_call.py inventories/quickstart [-- OPTIONS OF ANSIBLE]
 
 The versions take turns, so that they see the same load, and both reuse open SSH connections. The benchmark pauses and resumes a queue.
 """

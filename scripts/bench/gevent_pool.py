@@ -1,6 +1,6 @@
 """Compares the gevent pool under the runtime package with plain Celery, on Redis and on RabbitMQ.
 
-    python bench/gevent_pool.py [--tasks N] [--concurrency N] [--pairs N] [--broker redis|rabbitmq]
+    python scripts/bench/gevent_pool.py [--tasks N] [--concurrency N] [--pairs N] [--broker redis|rabbitmq]
 
 Each turn fills the queue with tasks that sleep for one second, starts one worker, and measures from the start of the first task to the
 end of the last one. Each side has its own defaults, and stores its results in Redis. The sides alternate, because the machine's load

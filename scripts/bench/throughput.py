@@ -1,6 +1,6 @@
 """Compares the tasks per second of an application through the package with the same application on bare Celery.
 
-    python bench/throughput.py [--tasks N] [--pairs N] [--before FOLDER]
+    python scripts/bench/throughput.py [--tasks N] [--pairs N] [--before FOLDER]
 
 With --before, an earlier version of the package takes the place of bare Celery: the folder `runtime/src` of another checkout.
 

@@ -1,14 +1,14 @@
 ---
-# The linters of requirements-test.txt, which `make lint` installs: nothing is downloaded at a commit.
+# The linters of tests/requirements.txt, which `make lint` installs: nothing is downloaded at a commit.
 repos:
   - repo: local
     hooks:
-      - {id: yamllint, name: yamllint, entry: .venv/bin/yamllint --strict, language: system, types: [yaml]}
+      - {id: yamllint, name: yamllint, entry: .venv/bin/yamllint --strict -c .config/yamllint.yml, language: system, types: [yaml]}
       - {id: ruff, name: ruff, entry: .venv/bin/ruff check, language: system, types: [python]}
       - {id: ruff-format, name: ruff format, entry: .venv/bin/ruff format --check, language: system, types: [python]}
       - id: ansible-lint
         name: ansible-lint
-        entry: .venv/bin/ansible-lint --offline
+        entry: .venv/bin/ansible-lint --offline --yamllint-file .config/yamllint.yml
         language: system
         types: [yaml]
         files: ^(roles|playbooks|inventories|site\.yml)

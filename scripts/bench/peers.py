@@ -1,7 +1,7 @@
 """Compares Celery Platform with plain Celery, Taskiq, Dramatiq and RQ: `make bench`.
 
-bench/comparison/__init__.py describes the method. A run saves its raw results in .lab/bench/peers.json. It rewrites the tables and the
-plot of docs/explanation/peers.md, and the tables of sizing.md and the README.
+scripts/bench/comparison/__init__.py describes the method. A run saves its raw results in .lab/bench/peers.json. It rewrites the tables
+and the plot of docs/explanation/peers.md, and the tables of sizing.md and the README.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ def parse_arguments() -> argparse.Namespace:
     wanted = arguments.contenders or CONTENDERS
     arguments.selected = {name: [item for item in (*s.contenders, *s.once) if item in wanted] for name, s in scenarios.items()}
     if not any(arguments.selected.values()):
-        parser.error("None of these contenders runs in the selected scenarios. See bench/comparison/scenarios.py.")
+        parser.error("None of these contenders runs in the selected scenarios. See scripts/bench/comparison/scenarios.py.")
     return arguments
 
 
@@ -107,7 +107,7 @@ def main() -> None:
     pages = {PAGE: report.tables(results), PAGE.with_name("sizing.md"): sizing.tables(results)}
     print("", *(table for tables in pages.values() for table in tables.values() if table.startswith("|")), sep="\n\n")
     if arguments.results == PUBLISHED:
-        # matplotlib is in requirements-drill.txt, which the tests do not install.
+        # matplotlib is in .config/requirements-drill.txt, which the tests do not install.
         from comparison import plots
 
         plots.draw(results, PAGE.with_suffix(".svg"))

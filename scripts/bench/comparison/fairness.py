@@ -19,7 +19,7 @@ def require(contender: Contender, observed: Mapping[str, object], expected: Mapp
         if name not in observed or observed[name] != value
     ]
     if wrong:
-        raise UnfairComparison(f"{contender.label}: {'; '.join(wrong)}. Correct its settings in bench/comparison/contenders.py.")
+        raise UnfairComparison(f"{contender.label}: {'; '.join(wrong)}. Correct its settings in scripts/bench/comparison/contenders.py.")
 
 
 def check_durability(contender: Contender, broker: BrokerName, observed: Mapping[str, object]) -> None:

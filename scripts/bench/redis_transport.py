@@ -1,4 +1,4 @@
-"""Compare the transport `atomic` with kombu's own: `python bench/redis_transport.py [--kills 40]`.
+"""Compare the transport `atomic` with kombu's own: `python scripts/bench/redis_transport.py [--kills 40]`.
 
 It starts its own servers on the loopback address, and takes about three minutes; --kills adds about six seconds for each.
 """

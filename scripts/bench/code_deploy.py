@@ -19,7 +19,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-REPOSITORY = Path(__file__).resolve().parents[1]
+REPOSITORY = Path(__file__).resolve().parents[2]
 PAIRS = 3
 SSH = ["ssh", "-F", str(REPOSITORY / ".lab/inventories-quickstart/ssh_config"), "quickstart"]
 CURRENT = "/opt/celery/orders/current"
