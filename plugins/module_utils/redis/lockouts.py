@@ -9,6 +9,7 @@ from typing import Any
 
 from ..host.addresses import endpoint, resolve
 from ..host.text import counted, escaped_list, printable
+from ..upgrades import old_formats
 from .acl import hashed, live_users
 from .client import CLIENT_NAME, Client
 from .takeover import Existing, administrator_passwords
@@ -34,9 +35,8 @@ def other_clients(client: Client) -> list[dict[str, str]]:
 
 
 def _is_own_program(client: Connection) -> bool:
-    """Return whether a connection is from a program of the roles. The disk guard of 0.8.0 sets no name, but only polls a setting."""
-    is_local = client["addr"].rpartition(":")[0] == client["laddr"].rpartition(":")[0]
-    return client["name"] == CLIENT_NAME or (is_local and (client["user"], client["cmd"]) == ("default", "config|get"))
+    """Return whether a connection is from a program of the roles."""
+    return client["name"] == CLIENT_NAME or old_formats.is_unnamed_disk_guard(client)
 
 
 def addresses_of(bind: Sequence[str]) -> set[str]:

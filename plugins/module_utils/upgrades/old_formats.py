@@ -1,4 +1,4 @@
-"""Find and read the files of earlier versions that no upgrade rewrites, or that a command needs before a host's next deploy."""
+"""Recognise the files and programs of earlier versions that no upgrade replaces, or that a run finds before it replaces them."""
 
 from __future__ import annotations
 
@@ -50,3 +50,9 @@ def shared_ca_directories(source: Path) -> list[Path]:
 def vendored_packages(inventory_dir: str, vendor: str, machine: str) -> str:
     """Return the path, without its suffix, at which versions before 0.4.0 stored a machine's Debian packages."""
     return f"{inventory_dir}/{vendor}/{machine}"
+
+
+def is_unnamed_disk_guard(client: Mapping[str, str]) -> bool:
+    """Return whether an entry of Redis's CLIENT LIST is the disk guard of version 0.8.0, which sets no name and only polls a setting."""
+    is_local = client["addr"].rpartition(":")[0] == client["laddr"].rpartition(":")[0]
+    return is_local and client["user"] == "default" and client["cmd"] == "config|get"
