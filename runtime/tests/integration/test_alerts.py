@@ -63,7 +63,7 @@ def shop(site: Site, redis_url: str, webhook: Webhook) -> Site:
 
 
 def test_a_worker_tells_what_goes_wrong(shop: Site, webhook: Webhook, redis_url: str) -> None:
-    with shop.worker("--hostname=one@host") as worker:
+    with shop.worker("--hostname=one@host", "--without-mingle") as worker:
         producer = shop.producer()
         ids = [producer.send_task("pay", ("card-4111",)).id for _ in range(50)]
         producer.send_task("again")
@@ -324,7 +324,7 @@ def test_worker_and_test_alert_use_the_proxy(shop, webhook):
     with chat() as proxy:
         shop.secret(alert_proxy=proxy.url)
         shop.run("python", "-m", "celery_platform.cli", "test-alert")
-        with shop.worker():
+        with shop.worker("--without-mingle"):
             shop.producer().send_task("pay", (1,))
             wait_for("the alert", lambda: any("pay failed" in request.body for request in proxy.requests))
 

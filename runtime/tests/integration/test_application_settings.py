@@ -69,7 +69,10 @@ def test_worker_direct_works_for_web_servers_and_on_managed_rabbitmq(site, redis
 def test_broadcast_from_a_web_server_runs_once_per_worker_and_can_be_replayed(site, redis_url, restricted_rabbitmq):
     site.write(SHOP.format(settings="task_queues=[Queue('default'), Broadcast('everyone')]"))
     login = {"CELERY_PLATFORM_BROKER_URL": restricted_rabbitmq.replace("//shop@", f"//{PRODUCER}@")}
-    with site.worker("--hostname=a@h", "--queues=default"), site.worker("--hostname=b@h", "--queues=default"):
+    with (
+        site.worker("--hostname=a@h", "--queues=default", "--without-mingle"),
+        site.worker("--hostname=b@h", "--queues=default", "--without-mingle"),
+    ):
         send(site, "where.apply_async((True,), queue='everyone')", **login)
         wait_for("two dead letters", lambda: site.log().count("was stored as a dead letter") == 2, seconds=90)
         assert runs(site) == ["a@h", "b@h"]

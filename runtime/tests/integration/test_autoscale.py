@@ -45,7 +45,7 @@ def test_added_process_runs_a_waiting_task(site: Site, redis_url: str) -> None:
     site.write(SHOP)
     site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1", key_prefix="shop:")
     producer = site.producer()
-    with site.worker("--queues=default", "--autoscale=2,1") as worker:
+    with site.worker("--queues=default", "--autoscale=2,1", "--without-mingle") as worker:
         assert len(children(worker.pid)) == 1
         # Neither task can finish before the other has started.
         results = [producer.send_task("meet", names) for names in (("a", "b"), ("b", "a"))]

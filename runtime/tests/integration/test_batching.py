@@ -172,7 +172,7 @@ def test_worker_claims_one_batch_for_its_free_processes(site, redis_url, server)
     app = site.producer()
     for _ in range(6):
         app.send_task("sleep")
-    with site.worker("--concurrency=3"):
+    with site.worker("--concurrency=3", "--without-mingle"):
         tags = wait_for("the claim", lambda: server.hkeys("shop:unacked"))
         (site.folder / "gate").touch()
     assert len(tags) == 3

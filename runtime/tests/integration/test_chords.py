@@ -52,7 +52,7 @@ def test_a_chord_waits_longer_than_results_are_kept_and_tells_when_it_is_dropped
         body = signature("body", kwargs={"name": name}, app=app)
         chord(parts, body.on_error(signature("told", app=app)), app=app).apply_async()
 
-    with site.worker("--queues=default", f"--pool={pool}"):
+    with site.worker("--queues=default", f"--pool={pool}", "--without-mingle"):
         send("late", 2)
         send("late and nested", 2, nested=True)
         send("dropped", 7)

@@ -47,7 +47,7 @@ def test_what_the_application_sets_holds_and_what_does_not_is_told_once(site: Si
         "    except SoftTimeLimitExceeded:\n        return self.request.delivery_info['routing_key']\n"
     )
     site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1", queues='["default", "media", "slow"]')
-    with site.worker("--queues=media,slow"):
+    with site.worker("--queues=media,slow", "--without-mingle"):
         sent = site.producer().send_task("send", queue="media").get(timeout=10 * PATIENCE)
         assert site.producer().AsyncResult(sent).get(timeout=10 * PATIENCE) == "slow"
     for name in ("broker_url", "task_serializer", "task_routes"):

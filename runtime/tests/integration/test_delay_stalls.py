@@ -92,13 +92,20 @@ def metrics(sites):
     with (site.folder / "shop.py").open("a") as module:
         module.write("\nfrom celery_platform._observability import delay_probes\ndelay_probes.INTERVAL = 0.5\n")
 
-    with site.worker(), running(monitor) as exporter:
+    with site.worker("--without-mingle"), running(monitor) as exporter:
         wait_for("a report", lambda: (OVERDUE,) in exporter.scrape())
         yield exporter
 
 
 @pytest.mark.parametrize("sites", ["rabbitmq"], indirect=True)
-def test_exporter_reports_an_overdue_probe_until_it_arrives(metrics, evaluate, rabbitmq):
+def test_purged_probe_is_resent_and_an_overdue_probe_is_reported_until_it_arrives(metrics, evaluate, rabbitmq):
+    with Connection(rabbitmq[0], password="guest") as connection:
+        channel = connection.default_channel
+        wait_for("the first probes", lambda: not delays.silent_levels(channel))
+        channel.queue_purge("scheduled:probe:0")
+        wait_for("another probe", lambda: not delays.silent_levels(channel), seconds=5)
+    metrics.wait_for(0, OVERDUE)
+
     evaluate(FAULTS["hung workers"])
     # Instead of waiting a minute for the earlier probes to expire.
     rabbitmq[1]("purge_queue", "scheduled:probe:0")
@@ -106,14 +113,3 @@ def test_exporter_reports_an_overdue_probe_until_it_arrives(metrics, evaluate, r
 
     with watchdog(evaluate):
         metrics.wait_for(0, OVERDUE)
-
-
-@pytest.mark.parametrize("sites", ["rabbitmq"], indirect=True)
-def test_purged_probe_is_sent_again(metrics, rabbitmq):
-    with Connection(rabbitmq[0], password="guest") as connection:
-        channel = connection.default_channel
-        wait_for("the first probes", lambda: not delays.silent_levels(channel))
-        channel.queue_purge("scheduled:probe:0")
-
-        wait_for("another probe", lambda: not delays.silent_levels(channel), seconds=5)
-    metrics.wait_for(0, OVERDUE)

@@ -36,9 +36,10 @@ __all__ = ["monitoring", "sites"]
 def test_it_tells_what_happens(sites: tuple[Site, Site]) -> None:
     shop, monitor = sites
     on_redis = shop.environment["CELERY_PLATFORM_BROKER_URL"].startswith("redis")
-    with shop.worker("--queues=default", "--hostname=default@here"):
-        # The queues are there.
-        pass
+    if not on_redis:
+        # A worker declares the queues, which Redis does not need.
+        with shop.worker("--queues=default", "--hostname=default@here", "--without-mingle"):
+            pass
     with running(monitor, "--worker=default@here", "--worker=gone@here") as metrics:
         told = metrics.scrape()
         assert (told["celery_broker_up",], told["celery_worker_up", "default@here"], told["celery_worker_up", "gone@here"]) == (1, 0, 0)
@@ -57,7 +58,7 @@ def test_it_tells_what_happens(sites: tuple[Site, Site]) -> None:
         else:
             metrics.wait_for(0, "celery_queue_consumers", "default")
 
-        with shop.worker("--queues=default", "--hostname=default@here"):
+        with shop.worker("--queues=default", "--hostname=default@here", "--without-mingle"):
             metrics.wait_for(1, "celery_worker_up", "default@here")
             metrics.wait_for(1, "celery_worker_tasks_active", "default@here")
             metrics.wait_for(1, "celery_unacknowledged", "" if on_redis else "default")

@@ -38,7 +38,7 @@ def test_identical_requests_give_one_run_and_one_more(limited):
         send(
             limited,
             """
-for number in range(1, 300): call.apply_async([7], task_id=f'same-{number}')
+for number in range(1, 100): call.apply_async([7], task_id=f'same-{number}')
 call.apply_async([8], task_id='argument')
 call.apply_async([7], task_id='header', headers={'schema': 'other'})
 call.apply_async([7], task_id='callback', link=free.s())
@@ -46,13 +46,14 @@ call.apply_async([7], task_id='callback', link=free.s())
         )
         distinct = ["argument", "header", "callback", *limited.send(1, args=[7])]
         limited.file("block-same-0").unlink()
-        # At the rate limit, the skipped tasks would take longer than this waits.
+        # If the skipped tasks used up the rate limit, they would take 49 seconds.
+        wait_for("the distinct tasks", lambda: len(limited.started(distinct)) == len(distinct), seconds=45, patience=1)
         limited.wait_for(distinct)
-        report = json.loads(limited.command("task same-299 --json"))
+        report = json.loads(limited.command("task same-99 --json"))
 
     assert [id for id in limited.started() if id.startswith("same")] == ["same-0", "same-1"]
     assert report["meaning"] == "The task was skipped, because the identical task 'same-1' started after it was sent, and succeeded."
-    assert limited.site.log().count("was skipped") == 298
+    assert limited.site.log().count("was skipped") == 98
     with pytest.raises(TaskRevokedError):
         limited.app.AsyncResult("same-2").get(10)
 

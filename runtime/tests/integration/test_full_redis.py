@@ -375,7 +375,7 @@ def test_growth_stops_at_the_headroom_and_no_task_is_lost(incident):
     for id in large:
         incident.send(id, "large", MIB // 2)
     incident.exceed_limit_by(4 * MIB)
-    with incident.worker():
+    with incident.worker("--without-mingle"):
         assert 10 < incident.result("flood") < 40
         incident.wait("an empty queue", lambda: not incident.server.exists("shop:default", "shop:unacked"))
     stored = [id for id in large if incident.app.backend.get_state(id) == "SUCCESS"]
@@ -411,7 +411,7 @@ def test_queue_drains_beyond_the_headroom(incident):
     incident.send("retry", "retry")
     incident.send("crash", "crash")
     incident.exceed_limit_by(30 * MIB)
-    with incident.worker():
+    with incident.worker("--without-mingle"):
         assert (incident.result("retry"), incident.result("crash")) == (2, "survived")
         assert incident.result("chord") == [1, 2]
         assert VERSION < (5, 7) or incident.result("chain") == 1

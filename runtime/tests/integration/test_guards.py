@@ -169,7 +169,7 @@ def test_countdowns_of_any_length_reach_their_queues(site: Site, rabbitmq: Rabbi
     site.secret(broker_password="guest")
     site.run("python", "-c", SENDER)  # No worker has ever run.
     path = site.folder / "ran"
-    with site.worker("--queues=default,critical"):
+    with site.worker("--queues=default,critical", "--without-mingle"):
         wait_for("the tasks", lambda: path.exists() and len(path.read_text().splitlines()) == 30)
     ran = [line.split() for line in path.read_text().splitlines()]
     assert min(float(late) for _, late, _ in ran) >= 0

@@ -34,7 +34,7 @@ def test_task_without_a_lease_is_requeued_and_a_running_task_is_not(site, redis_
     message = json.loads(client.rpop("shop:default"))
     client.hset("shop:unacked", "tag", json.dumps([message, "", "default"]))
     client.zadd("shop:unacked_index", {"tag": time.time()})
-    with site.worker("--concurrency=2"):
+    with site.worker("--concurrency=2", "--without-mingle"):
         app.send_task("work", ["running"])
         wait_for("the running task", lambda: ran.read_text() == "running\n")
 

@@ -174,7 +174,7 @@ def test_the_soft_limit_interrupts_no_process_that_tells_of_an_error(site: Site,
     site.write(FAILING)
     site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1")
     app = site.producer()
-    with site.worker("--queues=default", "--concurrency=1") as worker:
+    with site.worker("--queues=default", "--concurrency=1", "--without-mingle") as worker:
         failed = app.send_task("fails")
         pid = wait_for("its start", lambda: (site.folder / "pid").exists() and (site.folder / "pid").read_text().strip())
         worker.send_signal(signal.SIGSTOP)

@@ -84,7 +84,7 @@ def of(lines: list[dict[str, Any]], text: str) -> dict[str, Any]:
 def test_json_in_a_pool_of_processes(shop: Site) -> None:
     shop.set(log_format="json", log_level="DEBUG")
     file = shop.folder / "file.log"
-    with shop.worker(f"--logfile={file}"):
+    with shop.worker(f"--logfile={file}", "--without-mingle"):
         producer = shop.producer()
         paid = producer.send_task("pay", ("card-4111",), root_id="root", parent_id="parent").id
         failed = producer.send_task("fail", ("card-4111",)).id
@@ -131,7 +131,7 @@ def test_json_in_a_pool_of_processes(shop: Site) -> None:
 
 def test_text_in_a_pool_of_threads_with_arguments(shop: Site) -> None:
     shop.set(log_arguments="true")
-    with shop.worker("--pool=threads"):
+    with shop.worker("--pool=threads", "--without-mingle"):
         paid = shop.producer().send_task("pay", ("card",)).id
         wait_for("the end of the task", lambda: "succeeded" in shop.log())
 
@@ -147,7 +147,7 @@ def test_text_in_a_pool_of_threads_with_arguments(shop: Site) -> None:
 def test_rotation_loses_no_line(shop: Site) -> None:
     shop.set(soft_time_limit="100", time_limit="200")
     file = shop.folder / "file.log"
-    with shop.worker(f"--logfile={file}"):
+    with shop.worker(f"--logfile={file}", "--without-mingle"):
         shop.producer().send_task("chatter", (1500,))
         for turn in range(3):
             wait_for("lines", lambda turn=turn: file.exists() and f"line-{turn * 400 + 100}-end" in file.read_text(), every=0.02)
@@ -319,7 +319,7 @@ def test_a_handler_of_the_application_finds_all_of_a_record_and_its_errors_fail_
     site.write(HANDLERS)
     site.set(broker_url=redis_url)
     file = site.folder / "file.log"
-    with site.worker(f"--pool={pool}", f"--logfile={file}"):
+    with site.worker(f"--pool={pool}", f"--logfile={file}", "--without-mingle"):
         producer = site.producer()
         paid = producer.send_task("pay", ("card-4111", "\udcff.txt")).id
         producer.send_task("unknown")

@@ -56,7 +56,7 @@ def test_all_that_a_broker_holds_is_brought_to_another(site: Site, redis_url: st
     )
     passwords = {"rabbitmq": "guest", "redis": ""}
     site.secret(broker_password=passwords[old])
-    with site.worker("--queues=default") as worker:
+    with site.worker("--queues=default", "--without-mingle") as worker:
         send(site, "app.send_task('fails', ('dead',))", "app.send_task('stays', ('taken',))")
         wait_for("a dead letter", lambda: "stored as a dead letter" in site.log())
         wait_for("a taken task", lambda: "stays" in site.log().split("fails")[-1])
@@ -75,7 +75,7 @@ def test_all_that_a_broker_holds_is_brought_to_another(site: Site, redis_url: st
         == "nothing to move\n"
     )
     site.run("python", "-m", "celery_platform.cli", "dead-letters", "replay", "--all", "--yes")
-    with site.worker("--queues=default,other", "--concurrency=2"):
+    with site.worker("--queues=default,other", "--concurrency=2", "--without-mingle"):
         expected = {*TASKS, "later-12", "later-14", "taken", "dead"}
         wait_for("all tasks", lambda: ran(site).keys() >= expected, seconds=40)
         time.sleep(1)

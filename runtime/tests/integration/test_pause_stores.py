@@ -212,7 +212,7 @@ def test_exporter_asks_workers_if_passive_declarations_are_refused(
 
     monkeypatch.setattr(Channel, "queue_declare", as_from_4_2_6)
     collector = PauseCollector(shop.producer(), Settings(application="shop:app", broker_url="amqp://"))
-    with shop.worker("--queues=default"), closing(collector.store):
+    with shop.worker("--queues=default", "--without-mingle"), closing(collector.store):
         wait_for("the pause", lambda: [sample.value for sample in next(collector.collect()).samples] == [PAUSE.since])
         monkeypatch.setattr(Channel, "queue_declare", declare)
         store.remove("default")

@@ -321,7 +321,7 @@ def test_unnamed_entry_runs_with_encryption_and_without_revealing_its_arguments(
         (label,) = shop.listed()
         cli(shop.site, "periodic", "run", label)
         assert b"s3cret" not in shop.redis.get("shop:beat:report") + shop.redis.lindex("shop:default", 0)
-        with shop.site.worker():
+        with shop.site.worker("--without-mingle"):
             wait_for("the success", lambda: shop.listed()[label]["last_success"], every=2)
     assert shop.ran() == {"s3cret default": 1}
 

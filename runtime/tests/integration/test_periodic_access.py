@@ -60,7 +60,7 @@ def become_monitor(shop, redis_url, *rules):
 def test_producer_cannot_replace_the_report_or_add_a_success(shop, redis_url, request):
     app, server = shop.producer(), redis.Redis.from_url(redis_url)
     permissions.add_redis_user(server, permissions.PRODUCER)
-    with shop.worker(), app.connection_for_write() as beat:
+    with shop.worker("--without-mingle"), app.connection_for_write() as beat:
         become_monitor(shop, redis_url)
         with running(shop) as metrics, beat.clone(userid=permissions.PRODUCER, password=permissions.PASSWORD) as producer:
             wait_for("the report", lambda: publish_event(app, beat, "beat", REPORT_EVENT, report("real")) or overdue(metrics))

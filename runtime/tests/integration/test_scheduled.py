@@ -52,7 +52,7 @@ def test_tasks_wait_in_the_broker_and_run_once_at_their_time(site: Site, redis_u
     site.write(SHOP)
     site.set(broker_url=f"{redis_url}/0", queues='["default"]', key_prefix="shop:")
     app, server = site.producer(), redis.Redis.from_url(redis_url)
-    with site.worker() as worker:
+    with site.worker("--without-mingle") as worker:
         begun = time.time()
         app.send_task("again", (begun + 1,))
         for number in range(20):

@@ -213,7 +213,7 @@ def test_arguments_and_results_cannot_be_read_in_brokers_results_events_and_logs
         held = app.send_task("shop.hold", [SECRET, str(gate)])
         echoed = app.send_task("shop.echo", kwargs={"card": SECRET}, serializer="json", argsrepr=SECRET)
         pending = in_broker()
-        with site.worker():
+        with site.worker("--without-mingle"):
             wait_for("a running task", lambda: held.state == "STARTED")
             unacked = in_broker()
             active = ask(app, "active")

@@ -27,7 +27,7 @@ def test_first_and_replacement_processes_do_not_copy_the_application(site, redis
     app, measured = site.producer(), site.folder / "measured"
     app.send_task("measure")
     app.send_task("measure")
-    with site.worker("--max-tasks-per-child=1"):
+    with site.worker("--max-tasks-per-child=1", "--without-mingle"):
         wait_for("both tasks", lambda: measured.exists() and measured.read_text().count("\n") == 2)
     private = dict(map(json.loads, measured.read_text().splitlines()))
     assert len(private) == 2

@@ -94,7 +94,7 @@ def test_gevent_task_that_never_yields_is_covered_until_its_time_limit(systemd_s
 def test_a_worker_that_stops_has_the_time_that_its_tasks_were_given(systemd_site: tuple[Site, Manager]) -> None:
     """Also where its unit has a shorter one by now."""
     site, manager = systemd_site
-    with site.worker("--time-limit=5000"):
+    with site.worker("--time-limit=5000", "--without-mingle"):
         pass
     assert manager.last("EXTEND_TIMEOUT_USEC=5030000000")
 
@@ -175,7 +175,7 @@ def test_a_worker_without_broker_is_alive(site: Site, tmp_path: Path) -> None:
 
     server = serve()
     try:
-        with site.worker("--queues=default"):
+        with site.worker("--queues=default", "--without-mingle"):
             server.kill()
             server.wait()
             wait_for("a lost broker", lambda: manager.last("STATUS=Reconnecting to the broker"))
@@ -208,7 +208,7 @@ def test_status_text_does_not_wait_for_the_next_watchdog_ping(systemd_site: tupl
     site, manager = systemd_site
     site.environment["WATCHDOG_USEC"] = str(3600 * 10**6)
     (site.folder / "gate").touch()
-    with site.worker("--queues=default"):
+    with site.worker("--queues=default", "--without-mingle"):
         wait_for("READY", lambda: manager.last("READY=1"))
         site.producer().send_task("hold")
         wait_for("the new count", lambda: manager.last("STATUS=Consuming default; 0 tasks running, 1 done"))

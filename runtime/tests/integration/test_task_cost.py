@@ -54,7 +54,7 @@ def test_pool_process_starts_lean_and_stores_each_state_with_one_command(site: S
     site.set(broker_url=f"{redis_url}/0", queues='["default"]', result_backend=f"{redis_url}/1")
     site.write(SHOP)
     app = site.producer()
-    with site.worker("--queues=default", "--concurrency=1"):
+    with site.worker("--queues=default", "--concurrency=1", "--without-mingle"):
         assert app.send_task("report").get(timeout=30) == {"state": states.STARTED, "parent death signal": 9, "C parser": False}
         with commands(redis_url, 1) as sent:
             results = [app.send_task("add", (number, 1)) for number in range(5)]

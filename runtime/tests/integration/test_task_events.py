@@ -66,7 +66,7 @@ def test_a_worker_sends_the_events_of_tasks_in_batches_and_the_last_ones_when_it
         app.send_task("fails")
     app.send_task("holds")
     with batches(app) as received:
-        with site.worker("--queues=default", "--task-events") as worker:
+        with site.worker("--queues=default", "--task-events", "--without-mingle") as worker:
             wait_for("the last task", (site.folder / "begun").exists)
             busy = received()
             worker.terminate()

@@ -137,7 +137,7 @@ def shop(request: pytest.FixtureRequest, site: Site, redis_url: str, receiver: R
 
 @on_redis_first("shop")
 def test_a_trace_goes_from_the_producer_through_workers_retries_and_dead_letters(shop: Site, receiver: Receiver) -> None:
-    with shop.worker():
+    with shop.worker("--without-mingle"):
         workers = dict(shop.environment)
         shop.environment |= {"CELERY_LOADER": "celery_platform.producer:Loader", "OTEL_SERVICE_NAME": "web"}
         traceparent = shop.run("python", "-c", REQUEST).stdout

@@ -30,7 +30,7 @@ def test_finished_tasks_leave_no_timers_and_other_timers_keep_running(site, redi
     app, finished, timers = site.producer(), site.folder / "finished", site.folder / "timers"
     for _ in range(500):
         app.send_task("quick", ignore_result=True)
-    with site.worker():
+    with site.worker("--without-mingle"):
         wait_for("all tasks", lambda: finished.exists() and len(finished.read_text()) == 500 and timers.exists(), 120)
         counted = len(timers.read_text().split())
         wait_for("further counts", lambda: len(timers.read_text().split()) > counted + 2)
