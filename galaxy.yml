@@ -17,7 +17,7 @@ build_ignore: [
   # Hidden files, including lab state and .venv
   ".*", "*/.*",
   # Tests and development tools
-  tests, "*/tests", molecule, scripts, conftest.py, CONTRIBUTING.md, mypy.ini, pyproject.toml,
+  tests, "*/tests", molecule, extensions, scripts, CONTRIBUTING.md, mypy.ini, pyproject.toml,
   # The entry points of a clone
   Makefile, ansible.cfg, collections, site.yml,
   # Inventories

@@ -34,6 +34,6 @@ def test_scenario_loads_without_git(archive, tmp_path, scenario):
 
 
 def test_scenarios_clear_every_marker_of_a_ci_job():
-    variables = yaml.safe_load((REPOSITORY / ".config/molecule/config.yml").read_text())["ansible"]["env"]
+    variables = yaml.safe_load((REPOSITORY / "extensions/molecule/config.yml").read_text())["ansible"]["env"]
 
     assert {name: variables.get(name) for name in JOB_MARKERS} == dict.fromkeys(JOB_MARKERS, "")

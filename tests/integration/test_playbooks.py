@@ -214,7 +214,7 @@ def test_migration_runs_every_step_of_a_deploy():
         for name in ("playbooks/site.yml", "playbooks/operations/migrate.yml")
     )
 
-    assert set(migration) == {*site, "hosts.yml", "stages/cutover.yml", "stages/producers.yml", "stages/firewall.yml"}
+    assert set(migration) == {*site, "hosts.yml", "cutover.yml", "producers.yml", "firewall.yml"}
 
 
 def test_migration_without_a_takeover_keeps_the_retired_servers_for_the_cleanup(tmp_path):

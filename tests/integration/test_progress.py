@@ -195,4 +195,4 @@ def test_without_parts_only_what_plays_say_is_shown(tmp_path: Path) -> None:
 
 
 def test_durations_are_written_as_they_are_read() -> None:
-    assert [duration(seconds) for seconds in (0.4, 59.4, 59.6, 185)] == ["0 s", "59 s", "1 min 0 s", "3 min 5 s"]
+    assert [duration(seconds) for seconds in (0.4, 59.6, 60, 185)] == ["0 s", "59 s", "1 min", "3 min 5 s"]

@@ -1,5 +1,5 @@
 ---
-# The settings that all scenarios in molecule/ share. Molecule finds this file only in a Git clone, so molecule/run names it.
+# The settings that all scenarios in molecule/ share. Molecule finds this path from galaxy.yml, but .config/molecule only in a Git clone.
 # The prerun would try to install the collection over the link in collections/.
 prerun: false
 shared_state: false
