@@ -8,7 +8,7 @@ import time
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds import build_cache, build_packages, requirements_file, wheels
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds.managed_uv import ManagedUv
-from ansible_collections.celery_platform.stack.plugins.modules import celery_release
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources.archive import contents, pack
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import controller_uv
 
 from support.build_site import UV, borrow_pip, offline_site, project, write
@@ -127,7 +127,7 @@ def test_uv_that_is_configured_as_offline_still_builds(site):
 
 def test_other_build_packages_create_a_new_release(site):
     def archive(*packages):
-        return celery_release.pack(celery_release.contents(site.source, [], site.runtime, [], build_packages=packages))
+        return pack(contents(site.source, [], site.runtime, [], build_packages=packages))
 
     assert archive("gcc", "libpq-dev") == archive("libpq-dev", "gcc") != archive("gcc")
 

@@ -19,8 +19,19 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requirements_file import parse, project_name, read, unpinned
-from ansible_collections.celery_platform.stack.plugins.modules import celery_release
+from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requirements_file import (
+    needs_of,
+    parse,
+    project_name,
+    read,
+    unpinned,
+)
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources import exclusions
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources.archive import contents, pack
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources.commits import commit_of
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources.dependencies import constraints_for, required
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources.repository import fetch
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources.selection import chosen_files, environment_files, names_of
 from packaging.requirements import Requirement
 
 from celery_platform._brokers.redis import transport
@@ -57,8 +68,8 @@ def runtime(tmp_path: Path) -> Path:
 
 def packed(source: Path, runtime: Path, requirements: str = REQUIREMENTS, exclude: tuple[str, ...] = (), **options: Any) -> bytes:
     lines = read(write(source.parent / "pinned", {"requirements.txt": requirements}) / "requirements.txt", source.parent / "pinned")
-    files = celery_release.chosen_files(source, exclude, options.pop("include", ())) if source.is_dir() else []
-    return celery_release.pack(celery_release.contents(source, lines, runtime, files, **options))
+    files = chosen_files(source, exclude, options.pop("include", ())) if source.is_dir() else []
+    return pack(contents(source, lines, runtime, files, **options))
 
 
 def opened(archive: bytes) -> dict[str, tarfile.TarInfo]:
@@ -187,8 +198,8 @@ def test_a_version_of_a_private_repository_is_checked_out_and_no_process_shows_t
         git(tmp_path / "git/shop", "branch", "side/one", first)
 
         def files(version: str) -> set[str]:
-            celery_release.fetch(url, version, tmp_path / "checkout")
-            return celery_release.names_of(tmp_path / "checkout") - {".gitmodules"}
+            fetch(url, version, tmp_path / "checkout")
+            return names_of(tmp_path / "checkout") - {".gitmodules"}
 
         assert files("HEAD") == files("v1") == {"shop.py", "lib/", "open/"}
         assert (tmp_path / "checkout/lib/lib.py").exists()
@@ -337,7 +348,7 @@ def test_a_repository_of_another_user(source: Path, runtime: Path) -> None:
 
 def test_commit_is_reported_and_marked_if_the_files_differ(tmp_path: Path, source: Path) -> None:
     def reported(folder: Path = source) -> str:
-        return celery_release.commit_of(folder, celery_release.chosen_files(folder))
+        return commit_of(folder, chosen_files(folder))
 
     assert reported() == ""
     write(source, {".gitignore": "/build\n"})
@@ -442,7 +453,7 @@ def test_ignored_settings_files_are_named_until_they_are_included_or_excluded(so
     write(source, dict.fromkeys([*ignored, "build/lib/shop.py", "shop.log"], "") | {".gitignore": "\n".join([*ignored, "build", "*.log"])})
 
     def warning(exclude=(), include=()):
-        return celery_release.exclusions.ignored_settings(source, celery_release.chosen_files(source, exclude, include), exclude)
+        return exclusions.ignored_settings(source, chosen_files(source, exclude, include), exclude)
 
     assert f"lack them: {', '.join(ignored)}. " in warning()
     assert warning(exclude=(ignored[0],), include=(*ignored[1:],)) == ""
@@ -452,7 +463,7 @@ def test_ignored_files_of_development_tools_are_not_named(source: Path) -> None:
     ignored = ["docker-compose.override.yml", "compose.override.yaml", "poetry.toml", "shop/_version.py"]
     write(source, dict.fromkeys(ignored, "") | {".gitignore": "\n".join(ignored)})
 
-    assert celery_release.exclusions.ignored_settings(source, celery_release.chosen_files(source), ()) == ""
+    assert exclusions.ignored_settings(source, chosen_files(source), ()) == ""
 
 
 def test_unreadable_ignored_file_is_named_and_does_not_fail_the_release(source: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -468,20 +479,20 @@ def test_unreadable_ignored_file_is_named_and_does_not_fail_the_release(source: 
     monkeypatch.setattr(Path, "open", refuse)
     monkeypatch.setattr(os, "access", lambda path, mode: Path(path).name != "secrets.yml" and access(path, mode))
 
-    assert "lack them: secrets.yml" in celery_release.exclusions.ignored_settings(source, celery_release.chosen_files(source), ())
+    assert "lack them: secrets.yml" in exclusions.ignored_settings(source, chosen_files(source), ())
 
 
 def test_environment_files_are_named_and_can_be_asked_for(source: Path, runtime: Path) -> None:
     write(source, {".env": "A=1", ".env.example": "", "shop/.env.prod": "", "venv/.env": "", ".gitignore": ".env\n/build/\n"})
     write(source, {"build/page.html": "x", "build/page.map": "x"})
 
-    assert celery_release.environment_files(source, celery_release.chosen_files(source)) == [".env", "shop/.env.prod"]
-    assert celery_release.environment_files(source, celery_release.chosen_files(source), ["/.env"]) == ["shop/.env.prod"]
+    assert environment_files(source, chosen_files(source)) == [".env", "shop/.env.prod"]
+    assert environment_files(source, chosen_files(source), ["/.env"]) == ["shop/.env.prod"]
 
     include = (".env", "build/*.html")
     asked = set(opened(packed(source, runtime, include=include))) - set(opened(packed(source, runtime)))
     assert asked == {"app/.env", "app/build/page.html"}
-    assert celery_release.environment_files(source, celery_release.chosen_files(source, (), include)) == ["shop/.env.prod"]
+    assert environment_files(source, chosen_files(source, (), include)) == ["shop/.env.prod"]
 
 
 @pytest.mark.parametrize(
@@ -498,7 +509,7 @@ def test_what_the_application_pins_is_not_constrained(tmp_path: Path, requiremen
     constraints = "# what hosts get\npydantic==2.14.3\ntyping_extensions==4.16.0\nredis==6.4.0  # newest\n"
     write(tmp_path, {"requirements.txt": requirements, "constraints.txt": constraints})
 
-    assert celery_release.constraints_for(read(tmp_path / "requirements.txt", tmp_path), tmp_path) == left
+    assert constraints_for(read(tmp_path / "requirements.txt", tmp_path), tmp_path) == left
 
 
 @pytest.mark.parametrize(
@@ -518,14 +529,14 @@ def test_what_celery_needs_is_constrained_with_the_version_that_it_was_tested_wi
     tested = {"constraints.txt": "six==1.0\n", "constraints-celery-5.7.0.txt": "kombu==5.7.0\nvine==5.1.0\n"}
     write(tmp_path, {"requirements.txt": requirements, "pins.txt": "celery==5.7.0\n", **tested})
 
-    assert celery_release.constraints_for(read(tmp_path / "requirements.txt", tmp_path), tmp_path) == left
+    assert constraints_for(read(tmp_path / "requirements.txt", tmp_path), tmp_path) == left
 
 
 def test_hosts_get_what_the_tests_run_with() -> None:
     runtime = REPOSITORY / "runtime"
     pinned = f"celery=={version('celery')}"
-    constraints = map(Requirement, celery_release.constraints_for(parse(pinned, "requirements.txt", runtime), runtime).splitlines())
-    needs = celery_release.needs_of(runtime)
+    constraints = map(Requirement, constraints_for(parse(pinned, "requirements.txt", runtime), runtime).splitlines())
+    needs = needs_of(runtime)
     found: set[str] = set()
     while needs:
         wanted = [Requirement(text) for text in needs]
@@ -580,7 +591,7 @@ def test_the_module_writes_the_archive_and_says_what_it_is(tmp_path: Path, sourc
     assert checked[1]["id"] == hashlib.sha256(expected).hexdigest()[:12]
     assert archive == tmp_path / "cache" / "releases" / f"{checked[1]['id']}.tar.gz"
     assert checked[1]["unpinned"] == ["redis>=6 (requirements.txt:2)"]
-    assert checked[1]["left_out"] == [".env"]
+    assert "usually contain secrets: .env." in " ".join(checked[1]["told"].split())
     assert "releases lack them: local.py" in " ".join(checked[1]["told"].split())
     assert "has [project] but no [build-system]" in checked[1]["told"]
     assert checked[1]["changed"] is False
@@ -645,7 +656,7 @@ def test_an_extra_index_without_hashes_is_warned_of(tmp_path: Path) -> None:
     text = "--extra-index-url https://example.org/more\ncelery==5.7.0"
     for requirements in (text, f"{text} --hash=sha256:{'0' * 64}", "celery==5.7.0"):
         (tmp_path / "requirements.txt").write_text(requirements)
-        celery_release.required(tmp_path / "requirements.txt", tmp_path, warn=told.append)
+        required(tmp_path / "requirements.txt", tmp_path, warn=told.append)
     assert len(told) == 1
     assert told[0].startswith("requirements.txt:1 adds an extra index")
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds import lock_file
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requirements_file import BadRequirements, unpinned
-from ansible_collections.celery_platform.stack.plugins.modules import celery_release
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources.dependencies import required
 
 from support.targets import only_in_test_all
 
@@ -63,14 +63,14 @@ def test_a_lock_file_of_uv_is_read_as_requirements_with_hashes(source: Path) -> 
     lock(source)
     before = {path: path.read_bytes() for path in source.iterdir()}
 
-    lines = celery_release.required(source / "uv.lock", source)
+    lines = required(source / "uv.lock", source)
     assert [(line.name, line.text.split()[0], "--hash=sha256:" in line.text) for line in lines] == [
         ("client", "client==8.1", True),
         ("queue", "queue==5.5", True),
     ]
     assert [line.origin for line in lines] == ["uv.lock:1", "uv.lock:3"]
     assert unpinned(lines) == []
-    more = celery_release.required(source / "uv.lock", source, extras=["worker"], groups=["reports"])
+    more = required(source / "uv.lock", source, extras=["worker"], groups=["reports"])
     assert [line.name for line in more] == ["charts", "client", "extra", "queue"]
     assert {path: path.read_bytes() for path in source.iterdir()} == before
 
@@ -82,13 +82,13 @@ def test_local_directory_does_not_remove_the_other_hashes(source: Path) -> None:
     (source / "pyproject.toml").write_text(PROJECT.format(more=', "lib"') + of_folder)
     lock(source)
 
-    lines = celery_release.required(source / "uv.lock", source)
+    lines = required(source / "uv.lock", source)
     assert [(line.text.split()[0], "--hash" in line.text) for line in lines] == [
         ("./source/lib", False),
         ("client==8.1", True),
         ("queue==5.5", True),
     ]
-    from_above = celery_release.required(source / "uv.lock", source.parent)
+    from_above = required(source / "uv.lock", source.parent)
     assert [line.address for line in from_above if line.address] == ["./source/shop/lib"]
 
 
@@ -102,7 +102,7 @@ def test_what_a_lock_file_does_not_have_is_refused(source: Path, extras: list[st
         (source / "pyproject.toml").write_text(PROJECT.format(more=', "extra"'))
 
     with pytest.raises(BadRequirements, match=told) as refused:
-        celery_release.required(source / "uv.lock", source, extras=extras)
+        required(source / "uv.lock", source, extras=extras)
     assert "nothing" in str(refused.value) or not extras
 
 
@@ -124,10 +124,10 @@ def test_declarations_are_compared_without_a_suitable_python(source, monkeypatch
 
     if changed:
         with pytest.raises(BadRequirements, match=f"the requirement for {changed} differs. Run `uv lock`"):
-            celery_release.required(source / "uv.lock", source)
+            required(source / "uv.lock", source)
     else:
         warnings = []
-        assert [line.name for line in celery_release.required(source / "uv.lock", source, warn=warnings.append)] == ["client", "queue"]
+        assert [line.name for line in required(source / "uv.lock", source, warn=warnings.append)] == ["client", "queue"]
         (warning,) = warnings
         assert warning.startswith("uv.lock could not be compared")
         assert "3.99" in warning
@@ -135,13 +135,13 @@ def test_declarations_are_compared_without_a_suitable_python(source, monkeypatch
 
 def test_path_and_shell_settings_do_not_change_the_result(source, monkeypatch, tmp_path):
     lock(source)
-    expected = celery_release.required(source / "uv.lock", source)
+    expected = required(source / "uv.lock", source)
     (tmp_path / "uv").symlink_to("/bin/false")
     (source / ".python-version").write_text("3.99")
     for name, value in {"PATH": str(tmp_path), "UV_LOCKED": "1", "UV_PYTHON": "3.99"}.items():
         monkeypatch.setenv(name, value)
 
-    assert celery_release.required(source / "uv.lock", source, warn=pytest.fail) == expected
+    assert required(source / "uv.lock", source, warn=pytest.fail) == expected
 
 
 @only_in_test_all
@@ -151,7 +151,7 @@ def test_required_version_of_uv_is_installed(source, monkeypatch):
         file.write('[tool.uv]\nrequired-version = ">=0.9, <0.10"\n')
     monkeypatch.setenv("PATH", "/usr/bin:/bin")
 
-    assert [line.name for line in celery_release.required(source / "uv.lock", source, warn=pytest.fail)] == ["client", "queue"]
+    assert [line.name for line in required(source / "uv.lock", source, warn=pytest.fail)] == ["client", "queue"]
 
 
 def test_without_its_tool_a_lock_file_is_refused(source: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -161,17 +161,17 @@ def test_without_its_tool_a_lock_file_is_refused(source: Path, monkeypatch: pyte
     monkeypatch.setenv("UV_CACHE_DIR", str(source / "cache"))
 
     with pytest.raises(BadRequirements, match=r"poetry\.lock: reading this file requires poetry==.*, which uv cannot install: .*network"):
-        celery_release.required(source / "poetry.lock", source)
+        required(source / "poetry.lock", source)
 
 
 def test_another_lock_file_is_refused_and_one_that_is_there_is_named(source: Path) -> None:
     (source / "pdm.lock").write_text("")
 
     with pytest.raises(BadRequirements, match=r"pdm\.lock: only uv\.lock, poetry\.lock and Pipfile\.lock are supported"):
-        celery_release.required(source / "pdm.lock", source)
+        required(source / "pdm.lock", source)
     lock(source)
     with pytest.raises(BadRequirements, match=r"\S+/requirements\.txt does not exist, but uv\.lock does\. Set celery_app_requirements"):
-        celery_release.required(source / "requirements.txt", source)
+        required(source / "requirements.txt", source)
 
 
 #: As Poetry writes it; that itself takes an index.

@@ -8,7 +8,9 @@ import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds import release_reuse
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds.build_errors import BuildError
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requirements_file import BadRequirements
-from ansible_collections.celery_platform.stack.plugins.modules import celery_release
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources.archive import contents, pack
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources.dependencies import required
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources.selection import chosen_files
 
 from support.build_site import BACKEND, UV, Site, borrow_pip, offline_site, project, write
 from support.private_server import commit, serve
@@ -122,14 +124,14 @@ def shop(request, tmp_path, monkeypatch):
 
 
 def read(shop, **options):
-    return celery_release.required(shop.lock, shop.site.source, warn=pytest.fail, **options)
+    return required(shop.lock, shop.site.source, warn=pytest.fail, **options)
 
 
 def build(shop, name="release", environment=None, uv=""):
     site, environment = shop.site, environment or {}
-    files = celery_release.chosen_files(site.source)
-    contents = celery_release.contents(site.source, read(shop, environment=environment), site.runtime, files, locked=True)
-    (site.folder / "release.tar").write_bytes(celery_release.pack(contents))
+    files = chosen_files(site.source)
+    entries = contents(site.source, read(shop, environment=environment), site.runtime, files, locked=True)
+    (site.folder / "release.tar").write_bytes(pack(entries))
     site.release = site.folder / name / "release"
     options = {"python": "python3", "environment": environment, "group": "root", "mode": "0750", "note": "", "uv": uv}
     site.messages += release_reuse.build(site.release, site.folder / "release.tar", **options)

@@ -6,7 +6,9 @@ import tarfile
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds import release_reuse
-from ansible_collections.celery_platform.stack.plugins.modules import celery_release
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources.archive import contents, pack
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources.dependencies import required
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources.selection import chosen_files
 
 from support.build_site import BACKEND, UV, borrow_pip, offline_site, project, write
 
@@ -62,9 +64,9 @@ def test_path_dependencies_are_installed(tmp_path, monkeypatch, tool):
     command = [*program, "lock", *["--backend=pip"] * (name == "pipenv")]
     subprocess.run(command, cwd=app, env=os.environ | variables | {"PIPENV_IGNORE_VIRTUALENVS": "1"}, check=True)
 
-    lines = celery_release.required(next(source.glob("app/*.lock")), source, warn=pytest.fail)
-    contents = celery_release.contents(source, lines, site.runtime, celery_release.chosen_files(source), locked=True)
-    (tmp_path / "release.tar").write_bytes(celery_release.pack(contents))
+    lines = required(next(source.glob("app/*.lock")), source, warn=pytest.fail)
+    entries = contents(source, lines, site.runtime, chosen_files(source), locked=True)
+    (tmp_path / "release.tar").write_bytes(pack(entries))
     repository.rename(tmp_path / "moved")
     site.release = tmp_path / "releases/release"
     options = {"python": "python3", "environment": {}, "group": "root", "mode": "0750", "note": "", "uv": UV if name == "uv" else ""}

@@ -18,7 +18,7 @@ import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds import release_builder, requirements_file
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds.build_errors import BuildError, HostError
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds.managed_uv import ManagedUv, UploadNeeded
-from ansible_collections.celery_platform.stack.plugins.modules import celery_release
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources.archive import contents, pack
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import controller_uv
 
 from support import REPOSITORY
@@ -79,7 +79,7 @@ def test_action_uploads_uv_only_for_the_first_installation(site: Site, absent: M
     for number, requirements in enumerate([REQUIREMENTS, "queue==5.7\n"]):
         lines = requirements_file.parse(requirements, "requirements.txt", site.source)
         archive, path = site.folder / f"{number}.tar", site.folder / f"releases/{number}"
-        archive.write_bytes(celery_release.pack(celery_release.contents(site.source, lines, site.runtime, [])))
+        archive.write_bytes(pack(contents(site.source, lines, site.runtime, [])))
         arguments = {"path": str(path), "archive": f"{path}.tar", "src": str(archive), "uv": "auto"}
         tasks.append({"celery_platform.stack.celery_build": arguments | {"controller_uv": {"directory": absent.directory}}})
     (site.folder / "releases").mkdir()

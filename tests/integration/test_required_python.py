@@ -14,7 +14,7 @@ import yaml
 from ansible_collections.celery_platform.stack.plugins.action.check_python import ARGUMENTS, verdict
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds.required_python import poetry_specifiers, required_python
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requirements_file import parse
-from ansible_collections.celery_platform.stack.plugins.modules.celery_release import subdirectory_of
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources.repository import subdirectory_of
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.python_match import Build
 
 from support import REPOSITORY, preflight

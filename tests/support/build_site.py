@@ -15,7 +15,8 @@ from pathlib import Path
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds import release_builder, release_reuse, requirements_file
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds.managed_uv import ManagedUv
-from ansible_collections.celery_platform.stack.plugins.modules import celery_release
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources.archive import contents, pack
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources.selection import chosen_files
 
 #: Builds a wheel of what stands in its pyproject.toml, without help of any other package.
 BACKEND = """
@@ -108,8 +109,8 @@ class Site:
         """Build a release of it as the role does; return the warnings."""
         write(self.source, {"requirements.txt": requirements})
         lines = requirements_file.read(self.source / "requirements.txt", self.source)
-        files = celery_release.chosen_files(self.source)
-        packed = celery_release.pack(celery_release.contents(wheel or self.source, lines, self.runtime, files, **options))  # type: ignore[arg-type]
+        files = chosen_files(self.source)
+        packed = pack(contents(wheel or self.source, lines, self.runtime, files, **options))  # type: ignore[arg-type]
         archive = self.folder / "release.tar.gz"
         archive.write_bytes(packed)
         self.release = self.folder / "releases" / hashlib.sha256(packed).hexdigest()[:12]

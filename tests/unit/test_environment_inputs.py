@@ -11,7 +11,8 @@ from typing import Any
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds import requirements_file
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds.environment_inputs import Inputs, installer_settings
-from ansible_collections.celery_platform.stack.plugins.modules import celery_release
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources.archive import contents, pack
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources.selection import chosen_files
 
 from support.build_site import write
 
@@ -34,8 +35,8 @@ def inputs(tmp_path: Path, changes: dict[str, str], **options: Any) -> Inputs:
     """Pack and unpack an application."""
     top = write(Path(tempfile.mkdtemp(dir=tmp_path)), FILES | changes)
     lines = requirements_file.read(top / "shop/requirements.txt", top / "shop")
-    entries = celery_release.contents(top / "shop", lines, top / "runtime", celery_release.chosen_files(top / "shop"), **options)
-    with tarfile.open(fileobj=io.BytesIO(celery_release.pack(entries))) as archive:
+    entries = contents(top / "shop", lines, top / "runtime", chosen_files(top / "shop"), **options)
+    with tarfile.open(fileobj=io.BytesIO(pack(entries))) as archive:
         archive.extractall(top / "release")
     return Inputs(top / "release")
 

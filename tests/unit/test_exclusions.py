@@ -3,8 +3,8 @@
 from pathlib import Path
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.module_utils.builds import exclusions
-from ansible_collections.celery_platform.stack.plugins.modules import celery_release
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources import exclusions
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources.selection import chosen_files
 
 from support.build_site import write
 
@@ -37,7 +37,7 @@ DEPLOYMENT = {
 
 
 def chosen(source, *arguments):
-    return {str(path.relative_to(source)) for path in celery_release.chosen_files(source, *arguments)}
+    return {str(path.relative_to(source)) for path in chosen_files(source, *arguments)}
 
 
 @pytest.mark.parametrize("include", [(), ("*",)])

@@ -19,7 +19,7 @@ from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
 from packaging.version import Version
 
-from ...module_utils.builds import exclusions, host_configuration, lock_file, pins, wheels
+from ...module_utils.builds import host_configuration, lock_file, pins, wheels
 from ...module_utils.builds.build_errors import BuildError
 from ...module_utils.builds.build_system import builders, pyproject
 from ...module_utils.builds.python_probe import path_file
@@ -35,7 +35,10 @@ from ...module_utils.builds.requirements_file import (
     unpinned,
     without_logins,
 )
-from ...modules import celery_release
+from ...module_utils.sources import exclusions
+from ...module_utils.sources.dependencies import required
+from ...module_utils.sources.repository import fetch, subdirectory_of
+from ...module_utils.sources.selection import ALWAYS_EXCLUDED, chosen_files
 from ..application.sources import FRAGMENT, application_source, requirements_in
 from . import entry_points, manifests, native, trial_build, upgrades
 from .database import Database
@@ -266,11 +269,11 @@ def install(source: str, work: Path, answers: Answers | None = None, announce: C
     announce(f"Reading {parts['shown']}")
     try:
         if parts["repository"]:
-            celery_release.fetch(parts["repository"], parts["version"], work / "clone")
+            fetch(parts["repository"], parts["version"], work / "clone")
             name = parts["subdirectory"] or parts["repository"].removesuffix(".git")
             # Any other login may be a token, which does not belong in main.yml.
             shown = source if SSH_USER.match(source) else parts["shown"]
-            found = _from_directory(celery_release.subdirectory_of(work / "clone", parts["subdirectory"]), name, work, answers, announce)
+            found = _from_directory(subdirectory_of(work / "clone", parts["subdirectory"]), name, work, answers, announce)
             inside = Path(found.source).relative_to(work / "clone")
             found.source = FRAGMENT.split(shown)[0] + (f"#subdirectory={inside}" if inside.parts else "")
             if shown != source:
@@ -347,7 +350,7 @@ def _dependencies(found: Installation) -> list[str]:
 
 def _copy(source: Path, name: str, work: Path, answers: Answers) -> tuple[Installation, manifests.Manifest]:
     """Find the project in a repository that holds the workers, and copy it."""
-    files = celery_release.chosen_files(source)
+    files = chosen_files(source)
     modules = [file for file in files if file.suffix == ".py" and file.is_file()]
     evidence, findings = read_evidence(files, source, answers.commands), search(modules, source)
     candidates = entry_points.candidates(modules, source, findings, evidence, answers)
@@ -372,8 +375,8 @@ def _copy(source: Path, name: str, work: Path, answers: Answers) -> tuple[Instal
         return found.directory / path.relative_to(top)
 
     exclude, include = (tuple(answers.inventory.get(f"celery_app_{name}") or ()) for name in ("exclude", "include"))
-    packed = files if top == source and not exclude + include else celery_release.chosen_files(top, exclude, include)
-    found.left_out = exclusions.ignored_settings(top, packed, (*celery_release.ALWAYS_EXCLUDED, *exclude))
+    packed = files if top == source and not exclude + include else chosen_files(top, exclude, include)
+    found.left_out = exclusions.ignored_settings(top, packed, (*ALWAYS_EXCLUDED, *exclude))
     for file in packed:
         copied(file).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(file, copied(file), follow_symlinks=False)
@@ -397,7 +400,7 @@ def _declared(found: Installation, manifest: manifests.Manifest) -> list[Line]:
         lines = parse("\n".join(_dependencies(found)), own, found.directory)
     else:
         selection = (parts["extras"], parts["groups"], found.undecided.append, manifest.member)
-        lines = celery_release.required(manifest.directory / own, manifest.directory, *selection, found.answers.build_variables)
+        lines = required(manifest.directory / own, manifest.directory, *selection, found.answers.build_variables)
     found.lock_settings = {f"celery_app_lock_{name}": value for name, value in {**parts, "member": manifest.member}.items() if value}
     if own not in lock_file.TOOLS:
         module = manifest.directory / found.candidates[0].file.parent.relative_to(found.directory)

@@ -15,7 +15,7 @@ from ...module_utils.builds import wheels
 from ...module_utils.builds.build_errors import BuildError, Conflict, HostError
 from ...module_utils.builds.release_builder import Release
 from ...module_utils.builds.requirements_file import Line, conflicting_extras, parse
-from ...modules import celery_release
+from ...module_utils.sources.archive import contents, pack
 from .. import paths
 from . import native
 
@@ -91,11 +91,9 @@ def build(installation: Installation, lines: list[Line], *, locked: bool) -> Tri
     replaced = [_with_binary_driver(line, source) for line in lines]
     files = sorted(file for file in source.rglob("*") if file.is_symlink() or file.is_file())
     extras = conflicting_extras(lines, RUNTIME)
-    entries = celery_release.contents(
-        source, replaced, RUNTIME, files, install=installation.may_install, locked=locked, without_extras=extras
-    )
+    entries = contents(source, replaced, RUNTIME, files, install=installation.may_install, locked=locked, without_extras=extras)
     archive = path.with_suffix(".tar")
-    archive.write_bytes(celery_release.pack(entries))
+    archive.write_bytes(pack(entries))
 
     def attempt(installer: str) -> TrialRelease:
         shutil.rmtree(path, ignore_errors=True)

@@ -1,0 +1,289 @@
+"""The steps that turn an application's source into the archive of a release."""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import hashlib
+import tomllib
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from ..builds import lock_file, wheels
+from ..builds.build_system import builders, is_no_package, pyproject
+from ..builds.required_python import RequiredPython, required_python
+from ..builds.requirements_file import (
+    INDEX_OPTIONS,
+    RUNTIME_EXTRAS,
+    SOURCE,
+    BadRequirements,
+    Line,
+    conflicting_extras,
+    conflicts,
+    needs_of,
+    unpinned,
+    without_logins,
+)
+from ..host.generated import create_ignored
+from . import archive, commits, dependencies, repository, selection
+
+Warn = Callable[[str], None]
+
+
+class PackingError(Exception):
+    """The application cannot be packed. The text is a message for the operator."""
+
+
+@dataclass(frozen=True)
+class Request:
+    """The options of the module `celery_release`, which describes them. Paths are absolute."""
+
+    source: Path
+    requirements: Path
+    runtime: Path
+    dest: Path
+    repository: str = field(default="", repr=False)
+    version: str = "HEAD"
+    commit: str = ""
+    subdirectory: str = ""
+    package: dependencies.Package | None = None
+    exclude: Sequence[str] = ()
+    include: Sequence[str] = ()
+    private: Sequence[str] = ()
+    member: str = ""
+    extras: Sequence[str] = ()
+    groups: Sequence[str] = ()
+    python_path: Sequence[str] = ()
+    install: bool = True
+    state_paths: Sequence[str] = ()
+    state: str = ""
+    group: str = ""
+    build_id: str = ""
+    build_commands: Sequence[str] = ()
+    build_packages: Sequence[str] = ()
+    vendor: Sequence[str] = ()
+    environment: Mapping[str, str] = field(default_factory=dict, repr=False)
+
+    @property
+    def recorded_commit(self) -> str:
+        """The commit to pack instead of the current source; '' if there is none."""
+        return self.commit if commits.is_complete(self.commit) else ""
+
+
+@dataclass(frozen=True)
+class PackedRelease:
+    """The result of the module `celery_release`, which describes it."""
+
+    id: str
+    commit: str
+    archive: str
+    unpinned: list[str]
+    required_python: RequiredPython
+
+
+@dataclass(frozen=True)
+class Application:
+    """The files and the requirements that go into a release."""
+
+    files: list[Path]
+    lines: list[Line]
+    #: Whether the lines list every dependency.
+    locked: bool
+    #: The runtime package's extras that conflict with the lines.
+    without_extras: Sequence[str] = ()
+
+
+def pack_release(request: Request, warn: Warn, *, check_mode: bool = False) -> PackedRelease:
+    """Write the archive of a release to `request.dest`. It is only a cache on the controller, so check mode writes it too.
+
+    Raises:
+        PackingError: if the source or its requirements cannot be read or deployed.
+    """
+    with _locked(request.dest):
+        try:
+            request = _obtain_source(request)
+            application = _read_application(request, warn, check_mode)
+            _check_directories(request, application)
+            application = _fit_runtime(request, application)
+            vendored = _gather_wheels(request, application)
+            if vendored:
+                application = _without_indexes(application)
+            release = _describe(request, application, vendored)
+        except (BadRequirements, OSError, tomllib.TOMLDecodeError) as error:
+            message = f"Cannot package the application: {error}"
+            if request.recorded_commit:
+                message += commits.advice(request.recorded_commit)
+            raise PackingError(message) from error
+        _write_archive(Path(release.archive), request, application, vendored)
+        _warn_of_omissions(request, application, warn)
+    return release
+
+
+@contextlib.contextmanager
+def _locked(dest: Path) -> Iterator[None]:
+    """Exclude runs for other environments, which use the same checkout for another version, and write the same archives."""
+    create_ignored(dest, mode=0o755)
+    with (dest / ".packing").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
+def _obtain_source(request: Request) -> Request:
+    """Fetch or check out the source if necessary, and return the request with the paths of that copy."""
+    if request.package:
+        empty = request.dest / "no-source"
+        empty.mkdir(exist_ok=True)
+        request = replace(request, source=empty, requirements=empty / "requirements.txt")
+
+    commit = request.recorded_commit
+    if request.repository:
+        repository.fetch(request.repository, commit or request.version, request.source)
+        return replace(request, source=repository.subdirectory_of(request.source, request.subdirectory))
+    if not request.source.exists():
+        raise PackingError(f"Cannot package the application: {request.source} does not exist. Check celery_app_source.")
+    if not commit or commits.commit_of(request.source, _chosen_files(request)) == commit:
+        return request
+    source, requirements, *private = commits.check_out(commit, request.dest, request.source, request.requirements, *request.private)
+    return replace(request, source=source, requirements=requirements, private=[str(path) for path in private])
+
+
+def _chosen_files(request: Request) -> list[Path]:
+    return selection.chosen_files(request.source, request.exclude, request.include, request.private)
+
+
+def _read_application(request: Request, warn: Warn, check_mode: bool) -> Application:
+    source = request.source
+    if request.package:
+        lines, locked = dependencies.pinned(request.package, source, request.runtime, request.environment, warn, may_save=not check_mode)
+        return Application([], lines, locked)
+
+    lines = dependencies.required(request.requirements, source, request.extras, request.groups, warn, request.member, request.environment)
+    files = _chosen_files(request) if source.is_dir() else []
+    for warning in selection.exclusion_warnings(source, files, request.exclude, request.private):
+        warn(warning)
+    return Application(files, lines, locked=request.requirements.name in lock_file.NAMES)
+
+
+def _check_directories(request: Request, application: Application) -> None:
+    """Check that the release has files in each directory that `python_path` or a requirement names."""
+    directories = [(name, "python_path") for name in request.python_path]
+    for line in application.lines:
+        if line.address.startswith(SOURCE):
+            directories.append((line.address.removeprefix(SOURCE).strip("/"), line.origin))
+    for name, origin in directories:
+        directory = request.source / name
+        if not any(path.is_relative_to(directory) for path in application.files):
+            raise PackingError(f"Cannot package the application: {origin}: no file in {directory} would be deployed")
+
+
+def _fit_runtime(request: Request, application: Application) -> Application:
+    """Leave out the runtime package's extras that conflict with the application's pins, and check its other requirements."""
+    application = replace(application, without_extras=conflicting_extras(application.lines, request.runtime))
+    found = conflicts(application.lines, _runtime_requirements(request, application))
+    if found:
+        raise PackingError(
+            f"The application pins versions that the runtime package does not support: {'; '.join(found)} (runtime/pyproject.toml)"
+        )
+    return application
+
+
+def _runtime_requirements(request: Request, application: Application) -> list[str]:
+    extras = [name for name in RUNTIME_EXTRAS if name not in application.without_extras]
+    return needs_of(request.runtime, extras)
+
+
+def _gather_wheels(request: Request, application: Application) -> Path | None:
+    """Return a directory with the wheels for hosts without a package index; None if there are no such hosts."""
+    if not request.vendor:
+        return None
+    needed = _runtime_requirements(request, application)
+    needed += builders(request.runtime) or []
+    if request.install and request.source.is_dir():
+        needed += builders(request.source) or []
+    tested = dependencies.constraints_for(application.lines, request.runtime)
+    return wheels.gather(
+        application.lines, needed, tested, request.vendor, request.dest, request.environment, application.locked, request.build_id
+    )
+
+
+def _without_indexes(application: Application) -> Application:
+    lines = [line for line in application.lines if set(line.options).isdisjoint(INDEX_OPTIONS)]
+    return replace(application, lines=lines)
+
+
+def _without_logins(application: Application) -> Application:
+    lines = [replace(line, text=without_logins(line.text)) for line in application.lines]
+    return replace(application, lines=lines)
+
+
+def _entries(request: Request, application: Application) -> Iterator[archive.Entry]:
+    return archive.contents(
+        request.source,
+        application.lines,
+        request.runtime,
+        application.files,
+        python_path=request.python_path,
+        install=request.install,
+        state_paths=request.state_paths,
+        state=request.state,
+        group=request.group,
+        build_id=request.build_id,
+        locked=application.locked,
+        without_extras=application.without_extras,
+        build_commands=request.build_commands,
+        build_packages=request.build_packages,
+    )
+
+
+def _release_id(request: Request, application: Application) -> str:
+    # The ID ignores logins, because each job in CI has a new one. It ignores `locked`, which the origins of the lines already imply.
+    identifying = replace(_without_logins(application), locked=False)
+    return hashlib.sha256(archive.pack(_entries(request, identifying))).hexdigest()[:12]
+
+
+def _describe(request: Request, application: Application, vendored: Path | None) -> PackedRelease:
+    release_id = _release_id(request, application)
+    name = release_id
+    if vendored and any(vendored.iterdir()):
+        name += f"-{vendored.name}"
+    commit = commits.commit_of(request.source, application.files) if application.files else ""
+    is_installed = archive.requires_source(application.lines) or (request.install and builders(request.source) is not None)
+    return PackedRelease(
+        id=release_id,
+        commit=commit,
+        archive=str(request.dest / f"{name}.tar.gz"),
+        unpinned=unpinned(application.lines),
+        required_python=required_python(request.source, request.requirements, application.lines, installed=is_installed),
+    )
+
+
+def _write_archive(path: Path, request: Request, application: Application, vendored: Path | None) -> None:
+    # An existing archive of the same release may have logins that have expired.
+    has_logins = _without_logins(application) != application
+    if path.exists() and not has_logins:
+        return
+    entries = list(_entries(request, application))
+    if vendored:
+        entries += [(f"vendor/{wheel.name}", wheel) for wheel in sorted(vendored.iterdir())]
+    archive.write(path, entries)
+
+
+def _warn_of_omissions(request: Request, application: Application, warn: Warn) -> None:
+    source = request.source
+    if not source.is_dir():
+        return
+    may_install = request.install and not archive.requires_source(application.lines)
+    # pip would build such a project with setuptools, which refuses a directory with several packages. uv does not install it either.
+    if may_install and builders(source) is None and "project" in pyproject(source) and not is_no_package(source):
+        warn(
+            f"{source} is not installed as a package, because its pyproject.toml has [project] but no [build-system]. Its version "
+            "metadata and entry points are unavailable. Add a [build-system] table, or set celery_app_install: false if you do not need "
+            "them."
+        )
+    left_out = selection.environment_files(source, application.files, request.exclude)
+    if left_out:
+        warn(
+            f"These files in {source} were not deployed, because they usually contain secrets: {', '.join(left_out)}. Move their values "
+            "to celery_app_environment or celery_app_credentials, or list the files in celery_app_include to deploy them."
+        )
