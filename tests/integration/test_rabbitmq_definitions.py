@@ -11,7 +11,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
 from uuid import uuid4
 
 import pytest
@@ -21,7 +20,6 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq imp
 from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq import survey as rabbitmq_survey
 from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.erlang import script
 from ansible_collections.celery_platform.stack.plugins.module_utils.storage import stored_items
-from ansible_collections.celery_platform.stack.plugins.modules import rabbitmq_definitions
 from celery import Celery
 from celery.events.event import event_exchange
 from kombu import Connection, Exchange, Queue
@@ -272,16 +270,6 @@ def test_queue_that_receives_a_task_after_the_comparison_is_kept(rabbitmq: tuple
     outcome = control("eval", script(programs.REMOVE_QUEUES, User="test", Keys=[(vhost, "empty"), (vhost, "filled")]))
 
     assert outcome.replace(" ", "") == "[{ok,0},full]"
-
-
-def test_queue_that_empties_during_an_import_does_not_fail_it(monkeypatch):
-    monkeypatch.setattr(rabbitmq_definitions, "IMPORT_TIME", 0)
-    removal = Mock(imported={}, removed=[("queues", ("shop", "old"))])
-    cluster = Mock(difference=lambda: removal)
-
-    rabbitmq_definitions.Cluster.follow(cluster, Mock(imported={}, removed=[("users", ("former",))]))
-    with pytest.raises(rabbitmq_definitions.RabbitError, match="did not apply"):
-        rabbitmq_definitions.Cluster.follow(cluster, removal)
 
 
 @only_in_test_all

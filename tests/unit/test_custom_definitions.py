@@ -4,7 +4,10 @@ import json
 from unittest.mock import Mock
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.modules.rabbitmq_definitions import KEYS, Difference, RabbitError
+from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.cli import RabbitError
+from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.definitions.applying import converge
+from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.definitions.difference import Difference, Request
+from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.definitions.objects import KEYS
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.rabbitmq_definitions import MARK, custom_definitions
 
 EMPTY = {kind: [] for kind in KEYS}
@@ -12,9 +15,12 @@ POLICY = {"name": "limit", "vhost": "billing", "pattern": "^a$", "definition": {
 CUSTOM = custom_definitions(["billing", "unused"], [], [POLICY])
 
 
+def empty_cluster():
+    return Mock(export=lambda: EMPTY, queues=lambda *_: {}, declared_by=lambda *_: set())
+
+
 def difference(custom, **found):
-    cluster = Mock(module=Mock(params={"custom": custom}), queues=lambda *_: {}, declared_by=lambda *_: set())
-    return Difference(EMPTY | found, EMPTY, {}, MARK, cluster)
+    return Difference(Request(EMPTY, custom, {}, MARK), EMPTY | found, empty_cluster())
 
 
 def test_permissions_default_to_the_root_vhost_and_no_access():
@@ -38,19 +44,20 @@ def test_unrecorded_objects_are_neither_removed_nor_replaced():
 
 
 def test_only_a_vhost_that_the_role_created_is_reported():
-    existing = difference(CUSTOM, vhosts=[{"name": "billing"}])._record
+    existing = difference(CUSTOM, vhosts=[{"name": "billing"}]).record
     record = [{"name": MARK, "value": {"vhosts": [{"name": name} for kind, name, *_ in existing.owned if kind == "vhosts"]}}]
 
     later = difference({}, vhosts=CUSTOM["vhosts"], global_parameters=record)
 
-    assert (later.changes, later._record.unlisted_vhosts) == ([], ["unused"])
+    assert (later.changes, later.record.unlisted_vhosts) == ([], ["unused"])
 
 
 def test_new_objects_are_recorded_before_an_import_that_fails():
-    cluster = Mock(follow=Mock(side_effect=RabbitError))
+    cluster = empty_cluster()
+    cluster.start_import.side_effect = RabbitError
 
     with pytest.raises(RabbitError):
-        difference(CUSTOM)._apply(cluster)
+        converge(Request(EMPTY, CUSTOM, {}, MARK), cluster, print)
 
     command, name, value = cluster.rabbit.call_args.args
     assert (command, name, json.loads(value)["policies"]) == ("set_global_parameter", MARK, [{"vhost": "billing", "name": "limit"}])

@@ -4,7 +4,10 @@ from unittest.mock import Mock
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.formats.layout import lane_name
-from ansible_collections.celery_platform.stack.plugins.modules import rabbitmq_definitions
+from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.cli import RabbitError
+from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.definitions import applying
+from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.definitions.difference import Difference, Request
+from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.definitions.passwords import HASHING, hashed
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.rabbitmq_definitions import MARK, Limits, Vhost, definitions
 
 IDLE = {"consumers": 0, "state": "running", "empty": True}
@@ -13,7 +16,7 @@ LANE = lane_name("old", "shop.mail")
 
 def document(*queues):
     found = definitions([Vhost("shop", queues)], [{"name": "shop"}], Limits(1, 1, 1, 1, 1, 1), earlier_clients=False)
-    password = {"password_hash": rabbitmq_definitions.hashed("secret", b"salt"), "hashing_algorithm": rabbitmq_definitions.HASHING}
+    password = {"password_hash": hashed("secret", b"salt"), "hashing_algorithm": HASHING}
     return found | {"users": [user | password for user in found["users"]]}
 
 
@@ -21,12 +24,19 @@ def queue(name):
     return {"vhost": "shop", "name": name, "durable": True, "arguments": {}}
 
 
-def difference(found, states=(), creators=()):
-    """Compare a node with an inventory that has only the queue `default`. Queues are idle, and no user has declared them, unless given."""
-    cluster = Mock(module=Mock(params={"custom": {}}))
-    cluster.queues = lambda _, keys: {key: IDLE | dict(states).get(key[1], {}) for key in keys}
+REQUEST = Request(document("default"), {}, {"shop": "secret"}, MARK)
+
+
+def cluster_with(found, states=(), creators=()):
+    """Return a cluster whose queues are idle and have no creator, unless given."""
+    cluster = Mock(export=lambda: found)
+    cluster.queues = lambda keys: {key: IDLE | dict(states).get(key[1], {}) for key in keys}
     cluster.declared_by = lambda users, _, keys: {key for key in keys if dict(creators).get(key[1]) in users}
-    return rabbitmq_definitions.Difference(found, document("default"), {"shop": "secret"}, MARK, cluster)
+    return cluster
+
+
+def difference(found, states=(), creators=()):
+    return Difference(REQUEST, found, cluster_with(found, states, creators))
 
 
 @pytest.mark.parametrize(
@@ -60,15 +70,29 @@ def test_objects_of_others_are_kept():
     assert changes == ["remove user former", f"remove policy shop/{MARK}-former", "remove queue shop/leftover"]
 
 
-def test_user_of_others_with_a_required_name_stops_the_module(monkeypatch):
+def test_user_of_others_with_a_required_name_stops_all_changes():
     found = document("default")
     found["users"][0]["tags"] = []
-    module, cluster = Mock(check_mode=False, fail_json=Mock(side_effect=SystemExit)), Mock(difference=lambda: difference(found))
-    monkeypatch.setattr(rabbitmq_definitions, "AnsibleModule", lambda **_: module)
-    monkeypatch.setattr(rabbitmq_definitions, "Cluster", lambda _: cluster)
+    cluster = cluster_with(found)
 
-    with pytest.raises(SystemExit):
-        rabbitmq_definitions.main()
+    with pytest.raises(RabbitError, match="already in use in RabbitMQ: user shop"):
+        applying.converge(REQUEST, cluster, print)
 
-    assert "already in use in RabbitMQ: user shop" in module.fail_json.call_args.kwargs["msg"]
-    assert not cluster.follow.called
+    assert not cluster.start_import.called
+    assert not cluster.remove.called
+
+
+def test_only_planned_removals_are_awaited(monkeypatch):
+    monkeypatch.setattr(applying, "IMPORT_TIME", 0)
+    before = document("default")
+    before["users"].append({"name": "former", "tags": [MARK]})
+    after = document("default")
+    after["queues"].append(queue("leftover"))
+    cluster = cluster_with(after, creators={"leftover": "shop"})
+
+    with pytest.raises(RabbitError, match="did not apply"):
+        applying.converge(REQUEST, cluster, print)
+
+    # The queue becomes removable during the run.
+    cluster.export = Mock(side_effect=[before, after])
+    assert applying.converge(REQUEST, cluster, print).changes == ["remove user former"]

@@ -10,10 +10,10 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from .cli import Rabbit
-from .erlang import script
+from ..cli import Rabbit
+from ..erlang import script
+from .objects import Item
 
-Item = dict[str, Any]
 #: The kind of an object, followed by the values of its `FIELDS`.
 Name = tuple[str, ...]
 
