@@ -13,17 +13,18 @@ import json
 from typing import Any
 
 import yaml
-from ansible_collections.celery_platform.stack.plugins.action import check_settings
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.check_settings import runtime_settings
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import ROLES
 
-RUNTIME = check_settings.ROLES.parent / "runtime" / "README.md"
-CELERY_APP = check_settings.ROLES / "celery_app" / "README.md"
+RUNTIME = ROLES.parent / "runtime" / "README.md"
+CELERY_APP = ROLES / "celery_app" / "README.md"
 BEGIN, END = "<!-- BEGIN SETTINGS -->\n", "<!-- END SETTINGS -->\n"
 CHOSEN = "celery_app_settings"
 
 
 def descriptions() -> dict[str, str]:
     """Return the text below each setting's field."""
-    module = ast.parse((check_settings.RUNTIME_PACKAGE / "settings/model.py").read_text())
+    module = ast.parse((runtime_settings.RUNTIME_PACKAGE / "settings/model.py").read_text())
     (settings,) = (node for node in module.body if isinstance(node, ast.ClassDef) and node.name == "Settings")
     return {
         item.target.id: " ".join(inspect.cleandoc(text.value.value).split())
@@ -35,20 +36,20 @@ def descriptions() -> dict[str, str]:
 def set_by() -> dict[str, str]:
     """Return the public variable that a setting is made of, '' if it is none, of those that nobody can choose by name."""
     variables: dict[str, Any] = {}
-    for file in (check_settings.ROLES / "site/vars/main").iterdir():
+    for file in (ROLES / "site/vars/main").iterdir():
         variables |= yaml.safe_load(file.read_text())
-    rules = yaml.safe_load((check_settings.ROLES / "celery_app/meta/rules.yml").read_text())
+    rules = yaml.safe_load((ROLES / "celery_app/meta/rules.yml").read_text())
     layers = [*rules["runtime_settings"], rules["runtime_secrets"]]
     found = {}
     for layer in layers[layers.index(CHOSEN) + 1 :]:
-        found |= {name: check_settings.first_option(template) for name, template in variables.get(layer, {}).items()}
-        found |= {name: variable for name, (_, variable) in check_settings.model_layer(layer).items()}
+        found |= {name: runtime_settings.first_option(template) for name, template in variables.get(layer, {}).items()}
+        found |= {name: variable for name, (_, variable) in runtime_settings.model_layer(layer).items()}
     return found
 
 
 def settings() -> str:
     """Return the table of all settings: first what users choose by name."""
-    runtime, told, made_of = check_settings.runtime(), descriptions(), set_by()
+    runtime, told, made_of = runtime_settings.runtime(), descriptions(), set_by()
     defaults = runtime.Settings(application="", broker_url="memory://")
     lines = ["| Setting | Default | Allowed | Description |", "|---|---|---|---|"]
     for name, kind in sorted(runtime.FIELDS.items(), key=lambda field: field[0] in made_of):

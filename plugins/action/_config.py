@@ -13,7 +13,7 @@ from ansible.errors import AnsibleError
 from ansible.parsing.vault import EncryptedString
 from ansible.plugins.action import ActionBase
 from ansible.utils.vars import load_extra_vars
-from ansible_collections.celery_platform.stack.plugins.action.check_settings import defining_file
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.check_settings.locations import defining_file
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.inventory_layout import existing
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.deployment import SECTIONS
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.inputs import UndefinedError

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 from ansible.errors import AnsibleError
-from ansible_collections.celery_platform.stack.plugins.action import check_settings
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import all_options
 
 from support import REPOSITORY
 from support.preflight import SECRET, Site, site
@@ -63,7 +63,7 @@ BROKEN: dict[str, list[Any]] = {
 }
 CASES = [
     (name, value)
-    for name, option in sorted(check_settings.all_options().items())
+    for name, option in sorted(all_options().items())
     # What roles tell each other.
     if not name.startswith("site_") and not name.endswith(("_targets", "_flows", "_endpoints"))
     for value in BROKEN.get(option["type"].replace("path", "str"), BROKEN["int"])

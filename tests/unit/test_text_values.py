@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from ansible_collections.celery_platform.stack.plugins.action.check_settings import ROLES
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import ROLES
 
 from support.preflight import SECRET, Site, site
 

@@ -1,0 +1,51 @@
+"""Reports variables that have no effect: misspelled and unknown names, and the settings of absent or other roles."""
+
+from __future__ import annotations
+
+import difflib
+import re
+from collections.abc import Sequence
+
+from .. import foreign_variables
+from ..inventories import idle_settings
+from ..variable_names import PREFIX, aliased, all_options, has_alias, intended_name, settings_among
+from .report import Report
+from .variables import HostVariables
+
+#: Prefixes under which an unknown name is more likely a mistake than the team's own variable.
+OWN_PREFIXES = (PREFIX, "celery_app_", "celery_worker_", "celery_beat_", "celery_producer_", "celery_monitor_", "celery_flower_")
+ADVICE = "If this is your own variable, add it to check_settings_ignore"
+
+
+def check_unknown_names(variables: HostVariables, report: Report) -> None:
+    """Report a misspelled setting as a problem, and warn of a name that resembles a setting. Other names belong to the team's roles."""
+    names = variables.inventory_names()
+    known = all_options().keys() | {PREFIX + name for name in aliased(names)}
+    for name in sorted(names - known):
+        if name.startswith(("_", "ansible_", "vault_")) or variables.is_ignored(name):
+            continue
+        intended = intended_name(name.removeprefix(PREFIX))
+        if intended:
+            if name.startswith(PREFIX) and has_alias(intended):
+                intended = PREFIX + intended
+            allowed = f"the variables in docs/reference/settings.md. Did you mean {intended}? {ADVICE}"
+            report.add(name, "is not a Celery Platform variable", allowed)
+        elif name.startswith(OWN_PREFIXES):
+            suggestion = "".join(f"Did you mean {close}? " for close in difflib.get_close_matches(name, all_options(), n=1))
+            report.warnings.append(f"{name} is not a Celery Platform variable, and has no effect. {suggestion}{ADVICE}.")
+
+
+def check_idle_settings(variables: HostVariables, report: Report) -> None:
+    """Warn of the settings of roles whose group has no host."""
+    given = [name for name in settings_among(variables.inventory_names()) if not variables.is_ignored(name)]
+    report.warnings += idle_settings.warnings(given, variables.raw["groups"])
+
+
+def check_foreign_variables(roles: Sequence[str], variables: HostVariables, report: Report) -> None:
+    """Warn of each variable of another Redis or RabbitMQ role, unless a setting refers to it."""
+    found = {name: text for name, text in foreign_variables.warnings(roles, variables.raw) if not variables.is_ignored(name)}
+    if not found:
+        return
+    settings = all_options().keys() & variables.raw.keys()
+    used = set(re.findall(r"\w+", " ".join(map(variables.source_text, settings))))
+    report.warnings += [text for name, text in found.items() if name not in used]

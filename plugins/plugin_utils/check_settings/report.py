@@ -1,0 +1,129 @@
+"""Collects problems and warnings. Each problem names the variable, the file that sets it and the allowed values."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Container
+from pathlib import Path
+from typing import Any
+
+from ansible import context
+from ansible.errors import AnsibleError
+
+from ..commands import command
+from ..inventories import inventory_layout
+from ..model_inputs import REFERENCE
+from ..paths import ROLES, shown
+from ..setting_types import SECRET_NAME
+from ..variable_names import PREFIX, all_options, has_alias, role_options
+from .locations import defining_file
+from .secret_values import EXTERNAL_SECRETS, MIN_SECRET_LENGTH
+from .variables import HostVariables
+
+
+def allowed_values(name: str) -> str:
+    """Describe the values that a variable may have, from the requirements for secrets or from the argument specs."""
+    if SECRET_NAME.search(name) and name not in EXTERNAL_SECRETS:
+        return f"a random value of at least {MIN_SECRET_LENGTH} characters on one line. Run `{command('secrets')}` to generate it"
+    if name.startswith("vault_"):
+        return f"a secret value. Run `{command('secrets')}` to generate missing secrets"
+    option = _option(name)
+    if "choices" in option:
+        return "one of " + ", ".join(str(choice) for choice in option["choices"])
+    description = str(option.get("description", "see docs/reference/settings.md"))
+    return re.sub(r"\bC\((.*?)\)", r"\1", description)
+
+
+def _option(name: str) -> dict[str, Any]:
+    for role in ROLES.iterdir():
+        options = role_options(role.name)
+        if name in options:
+            return dict(options[name])
+    return {}
+
+
+class Report:
+    """The findings for one host.
+
+    Args:
+        variables: The host's variables.
+        extra_variables: The names that are given with -e.
+        task: The current task, whose play may set variables.
+    """
+
+    def __init__(self, variables: HostVariables, extra_variables: Container[str], task: Any) -> None:
+        self._variables = variables
+        self._extra_variables = extra_variables
+        self._task = task
+        # The action join_groups has copied these variables from a user's own play.
+        copied = {name.removeprefix(PREFIX) for name in variables.raw.get("__common_added", ())}
+        self._play_variables = copied & all_options().keys()
+        self.problems: list[str] = []
+        self.warnings: list[str] = []
+
+    def add(self, name: str, finding: str, allowed: str, *, set_by: str = "", file: str = "") -> None:
+        """Add a problem, unless it is already reported.
+
+        Args:
+            name: The variable, or a path within it.
+            finding: The rest of the sentence, such as `is not set`.
+            allowed: The valid values, or the remedy.
+            set_by: The variable to look for in the inventory's files, if it is not `name`.
+            file: The file to edit, in the form of a rule's `file` (see rules.py).
+        """
+        if has_alias(name) and PREFIX + name in self._variables.raw and name not in self._play_variables:
+            name = PREFIX + name
+        problem = f"{name} {finding}.\n    File: {self._place(set_by or name, file)}\n    Allowed: {allowed}"
+        if problem not in self.problems:
+            self.problems.append(problem)
+
+    def add_undefined(self, error: AnsibleError, needed_by: str = "") -> bool:
+        """If an error is about an undefined variable of the inventory, add that problem and return True."""
+        undefined = re.search(r"'([a-z]\w*)' is undefined", str(error))
+        if not undefined:
+            return False
+        name = undefined[1]
+        allowed = allowed_values(name)
+        if needed_by and not SECRET_NAME.search(name) and name not in all_options():
+            # Such a variable, for example in the vault, has the allowed values of the setting that refers to it.
+            allowed = allowed_values(needed_by)
+        self.add(name, "is not set", allowed)
+        return True
+
+    def add_unreadable(self, name: str, error: AnsibleError) -> None:
+        """Add the problem of a variable that cannot be templated, naming the innermost variable that fails."""
+        if self.add_undefined(error, name):
+            return
+        for reference in self._references(name):
+            try:
+                self._variables.value(reference)
+            except AnsibleError as cause:
+                self.add_unreadable(reference, cause)
+                return
+        self.add(name, "cannot be read", f"a value that Ansible can decrypt and template ({error})")
+
+    def _references(self, name: str) -> list[str]:
+        """Return the other variables that a variable's text names, followed by the settings behind its attributes of the model."""
+        text = self._variables.source_text(name)
+        names = re.findall(r"\w+", REFERENCE.sub("", text))
+        for attribute in REFERENCE.finditer(text):
+            names += sorted(self._variables.references(attribute[0]) & all_options().keys())
+        return [other for other in names if other != name and other in self._variables.raw]
+
+    def _place(self, variable: str, file: str) -> str:
+        raw = self._variables.raw
+        if variable in self._extra_variables:
+            return "none, it is set on the command line (-e)"
+        if variable in self._play_variables:
+            playbook = Path(self._task.get_play().get_path().rpartition(":")[0])
+            return f"{shown(playbook)}, in the variables of the play or its roles"
+        if file == "hosts.yml":
+            # The inventory's list of hosts may have another name.
+            return shown(Path(raw["inventory_file"]))
+        if file.startswith("none, "):
+            return file
+        if file:
+            return shown(inventory_layout.environment(raw).directory / file)
+        given = [path for path in map(Path, context.CLIARGS.get("inventory") or []) if path.exists()]
+        inventories = given or [Path(raw["inventory_dir"])]
+        return defining_file(variable, inventories, self._variables.host, raw["group_names"])

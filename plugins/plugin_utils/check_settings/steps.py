@@ -1,0 +1,49 @@
+"""The order of the checks. Types come first, so that later checks can skip the settings that depend on an unusable variable."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from . import machines, names, values
+from .report import Report
+from .role_rules import Rule, RuleCheck, load_rules
+from .runtime_settings import RuntimeCheck
+from .variables import HostVariables
+
+
+def check_host(roles: Sequence[str], variables: HostVariables, report: Report, loader: Any, rules: Sequence[Rule] | None = None) -> None:
+    """Add the findings for a host and its roles to the report. If `rules` are given, they replace the roles' own."""
+    values.check_inventory_types(roles, variables, report)
+    machines.check_host_name(variables.host, report)
+    machines.check_disks(variables, report)
+    RuleCheck({}, variables, report).run(load_rules(loader, "site"))
+    # In a user's own play, the roles need no groups.
+    if variables.raw.get("check_settings_collect"):
+        names.check_idle_settings(variables, report)
+    names.check_unknown_names(variables, report)
+
+    for role in roles:
+        content = load_rules(loader, role) if rules is None else {"rules": rules}
+        _check_role(role, content, variables, report)
+    if rules is None:
+        names.check_foreign_variables(roles, variables, report)
+
+    # A probe that could not run is usually the result of another problem.
+    if not report.problems:
+        for name, error in variables.probe.unmade.items():
+            report.add(name, f"cannot be validated: {error}", "")
+
+
+def _check_role(role: str, content: Mapping[str, Any], variables: HostVariables, report: Report) -> None:
+    machines.check_controller_packages(role, content.get("controller_packages", ()), report)
+    settings = values.role_values(role, variables, report)
+    converted = values.converted(role, settings)
+    values.check_secrets(settings, variables, report)
+
+    layers = list(content.get("runtime_settings", ()))
+    if content.get("runtime_secrets"):
+        layers.append(content["runtime_secrets"])
+    if layers:
+        RuntimeCheck(settings, variables, report).run(layers)
+    RuleCheck(converted, variables, report).run(content)
