@@ -17,7 +17,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.check_settin
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.inventory_layout import existing
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.deployment import SECTIONS
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.inputs import UndefinedError
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.section import as_data, attributes
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.section import as_data, attributes, value_of
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model_inputs import TaskInputs
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import config
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import PREFIX, role_options
@@ -79,7 +79,7 @@ class ActionModule(ActionBase):
         if self._needs_host(behind):
             return None
         try:
-            value = as_data(getattr(getattr(self._inputs.model, section), name))
+            value = as_data(value_of(getattr(self._inputs.model, section), name))
         # An attribute assumes that the preflight has passed, and that the host has the services that read it.
         except Exception:
             return None

@@ -9,7 +9,7 @@ from ansible.errors import AnsibleError
 from ansible.plugins.lookup import LookupBase
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.deployment import SECTIONS
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.inputs import UndefinedError
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.section import Section, as_data, attributes
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.section import Section, as_data, attributes, value_of
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model_inputs import TaskInputs
 
 DOCUMENTATION = r"""
@@ -47,7 +47,7 @@ class SectionView:
             # Jinja's `default` would hide an AttributeError.
             raise AnsibleError(f"__{self._section.role} has no attribute {name}.")
         try:
-            return as_data(getattr(self._section, name))
+            return as_data(value_of(self._section, name))
         except UndefinedError as error:
             return self._undef(str(error))
         except (AttributeError, LookupError, TypeError) as error:

@@ -18,7 +18,7 @@ from ansible.vars.hostvars import HostVars
 from . import model_store
 from .model.deployment import SECTIONS, Deployment
 from .model.inputs import FACTS, UndefinedError, leaves
-from .model.section import attributes
+from .model.section import attributes, value_of
 from .scope import play_id, runs_own_playbooks
 from .variable_names import PREFIX, has_alias
 
@@ -171,7 +171,7 @@ class TaskInputs:
         if key not in self._running and attribute in attributes(SECTIONS[section]):
             # The template that names the attribute may not use it, so its failure does not count here.
             with suppress(Exception):
-                getattr(getattr(self.model, section), attribute)
+                value_of(getattr(self.model, section), attribute)
         return self._outcomes[key].trace if key in self._outcomes else Trace()
 
     def _trace_of(self, path: VariablePath) -> Trace:

@@ -63,14 +63,17 @@ def test_model_is_frozen() -> None:
     ],
 )
 def test_default_broker_url(changes, url) -> None:
-    assert model(**changes).celery_app.default_broker_url == url
+    assert model(**changes).celery_app.client.default_broker_url == url
 
 
 def test_only_the_inventorys_broker_has_a_producer_user_and_wants_a_certificate() -> None:
     own, managed = model(), model(celery_app_broker_url="rediss://shop@cache.example:6379/0")
 
-    assert (own.celery_producer.default_broker_url, own.celery_app.has_certificate) == ("rediss://web@[fd00::1]:6379/0", True)
-    assert (managed.celery_producer.default_broker_url, managed.celery_app.has_certificate) == (managed.celery_app.broker_url, False)
+    assert (own.celery_producer.default_broker_url, own.celery_app.client.has_certificate) == ("rediss://web@[fd00::1]:6379/0", True)
+    assert (managed.celery_producer.default_broker_url, managed.celery_app.client.has_certificate) == (
+        managed.celery_app.client.broker_url,
+        False,
+    )
 
 
 def test_accounts_refer_to_passwords_and_exist_only_with_one() -> None:
@@ -85,8 +88,8 @@ def test_missing_setting_only_affects_the_attributes_that_read_it() -> None:
     application = model().celery_app
 
     with pytest.raises(UndefinedError, match="celery_app_broker_password"):
-        _ = application.credentials
-    assert application.units == "celery-shop"
+        _ = application.client.credentials
+    assert application.files.units == "celery-shop"
 
 
 def test_flows_have_the_keys_of_the_firewall() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model import redis_acl
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.deployment import SECTIONS, Deployment
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.section import as_data
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.section import Section, as_data, attributes, component, value_of
 
 from support.model import StaticInputs
 
@@ -116,7 +116,19 @@ def test_attribute(attribute, variables, expected):
     section, name = attribute.split(".")
     model = Deployment(StaticInputs(SETTINGS | variables, HOSTS))
 
-    assert as_data(getattr(getattr(model, section), name)) == expected
+    assert as_data(value_of(getattr(model, section), name)) == expected
+
+
+def test_components_cannot_share_an_attribute():
+    class Paths(Section):
+        directory = "/etc"
+
+    class Role(Section):
+        first = component(Paths)
+        second = component(Paths)
+
+    with pytest.raises(TypeError, match="Role has these attributes twice: directory"):
+        attributes(Role)
 
 
 def test_every_section_has_a_case():
@@ -149,4 +161,4 @@ def test_python_versions_come_from_the_applications_own_hosts():
         name: host | {"__common_probe": {"host": {"pythons": {"python3": f"3.11.{n}"}}}} for n, (name, host) in enumerate(HOSTS.items())
     }
 
-    assert Deployment(StaticInputs(SETTINGS | probed["app"], probed)).celery_app.host_pythons == ["3.11.1"]
+    assert Deployment(StaticInputs(SETTINGS | probed["app"], probed)).celery_app.source.host_pythons == ["3.11.1"]

@@ -64,7 +64,7 @@ class Site:
         return [host for host in self.applications if host not in self.excluded]
 
     def host(self, name):
-        model = SimpleNamespace(celery_app=SimpleNamespace(logs=self.folder / name))
+        model = SimpleNamespace(celery_app=SimpleNamespace(files=SimpleNamespace(logs=self.folder / name)))
         settings = SimpleNamespace(text={"celery_app_home": str(self.folder / name)}.get)
         return SimpleNamespace(application=self.applications[name], model=model, settings=settings)
 

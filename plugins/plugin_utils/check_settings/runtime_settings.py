@@ -17,6 +17,7 @@ from ansible.template import trust_as_template
 
 from ..model.connections import Client
 from ..model.deployment import SECTIONS
+from ..model.section import attributes
 from ..model_inputs import REFERENCE
 from ..paths import ROOT
 from ..variable_names import all_options
@@ -53,7 +54,7 @@ def model_layer(layer: str) -> dict[str, tuple[str, str]]:
     if not reference:
         return {}
     section, attribute = reference.groups()
-    client = SECTIONS[section]
+    client = attributes(SECTIONS[section])[attribute]
     if not issubclass(client, Client):
         raise TypeError(f"__{section} has no settings for the runtime package")
     return {name: (trust_as_template(f"{{{{ __{section}.{name} }}}}"), variable) for name, variable in client.ORIGINS[attribute].items()}

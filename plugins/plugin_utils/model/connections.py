@@ -116,11 +116,11 @@ class Client(Section):
 
     @derived
     def default_broker_url(self) -> str:
-        return self.model.celery_app.broker.url_for(self.user)
+        return self.model.celery_app.client.broker.url_for(self.user)
 
     @derived
     def default_result_backend(self) -> str:
-        return self.model.celery_app.backend.url_for(self.user)
+        return self.model.celery_app.client.backend.url_for(self.user)
 
     @derived
     def uses_rabbitmq(self) -> bool:
@@ -128,27 +128,27 @@ class Client(Section):
 
     @derived
     def uses_sentinel(self) -> bool:
-        return any(connection.has_scheme("sentinel") for connection in self.model.celery_app.connections)
+        return any(connection.has_scheme("sentinel") for connection in self.model.celery_app.client.connections)
 
     @derived
     def tls(self) -> bool:
-        return any(connection.has_scheme("rediss", "amqps") for connection in self.model.celery_app.connections) or self.sentinel_tls
+        return any(connection.has_scheme("rediss", "amqps") for connection in self.model.celery_app.client.connections) or self.sentinel_tls
 
     @derived
     def sentinel_tls(self) -> bool:
         """Whether Sentinels may need TLS. For external ones, the CA file decides."""
-        return self.uses_sentinel and (self.settings.flag("redis_tls") or not self.model.celery_app.uses_own_sentinel)
+        return self.uses_sentinel and (self.settings.flag("redis_tls") or not self.model.celery_app.client.uses_own_sentinel)
 
     @derived
     def has_certificate(self) -> bool:
         """Whether it presents the host's client certificate. Managed servers have other CAs, and do not ask for it."""
         application, settings = self.model.celery_app, self.settings
-        if servers := [connection.server for connection in application.connections if connection.server and connection.server.tls]:
+        if servers := [connection.server for connection in application.client.connections if connection.server and connection.server.tls]:
             brokers = {"rabbitmq" if server.scheme == "amqps" else "redis" for server in servers}
             return any(presents_certificate(settings, broker) for broker in brokers)
         # A broker move also connects to the deployment's other broker.
         return (
-            application.uses_own
+            application.client.uses_own
             and settings.in_group("pki")
             and any(settings.flag(f"{broker}_endpoints") and settings.flag(f"{broker}_tls") for broker in ("redis", "rabbitmq"))
         )
@@ -163,13 +163,13 @@ class Client(Section):
 
     def _sentinel_user(self) -> str | None:
         # External Sentinels have their own login.
-        return self.user if self.model.celery_app.uses_own_sentinel else self.settings.text("celery_app_sentinel_user") or None
+        return self.user if self.model.celery_app.client.uses_own_sentinel else self.settings.text("celery_app_sentinel_user") or None
 
     @derived
     def tls_ca_file(self) -> str | None:
         application = self.model.celery_app
-        uses_own = any(connection.server and connection.server.tls for connection in application.connections)
-        needed = self.tls and (uses_own or self.has_certificate or application.other_ca_file or self.uses_sentinel)
+        uses_own = any(connection.server and connection.server.tls for connection in application.client.connections)
+        needed = self.tls and (uses_own or self.has_certificate or application.client.other_ca_file or self.uses_sentinel)
         return self.settings.text("celery_app_tls_ca_file") or None if needed else None
 
     @derived
@@ -182,7 +182,7 @@ class Client(Section):
 
     @derived
     def tls_server_name(self) -> str | None:
-        return self.settings.text("rabbitmq_tls_name") or None if self.model.celery_app.uses_rabbitmq and self.tls else None
+        return self.settings.text("rabbitmq_tls_name") or None if self.model.celery_app.client.uses_rabbitmq and self.tls else None
 
     @derived
     def declare_queues(self) -> bool | None:
@@ -203,7 +203,7 @@ class Client(Section):
         return self._sentinel_password()
 
     def _sentinel_password(self) -> Any:
-        if self.model.celery_app.uses_own_sentinel:
+        if self.model.celery_app.client.uses_own_sentinel:
             return self.settings.value(self.ORIGINS["secrets"]["sentinel_password"])
         return self.settings.value("celery_app_sentinel_password", default=None)
 

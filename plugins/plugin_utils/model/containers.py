@@ -24,12 +24,12 @@ class Image(Section):
     def name(self) -> str:
         """The image's name on the controller and on hosts. The tag is a digest of the registry's name, or of the build's inputs."""
         application, settings = self.model.celery_app, self.settings
-        if application.keeps_release:
-            return application.running_value("image")
+        if application.fleet.keeps_release:
+            return application.source.running_value("image")
         if pulled := settings.text("celery_app_image"):
             return f"localhost/{application.name}:{digest(pulled)[:12]}"
         inputs = [*settings.items("celery_app_packages"), *settings.items("celery_app_build_packages"), settings.text("image_python_base")]
-        return f"localhost/{application.name}:{application.packed['id']}-{digest(' '.join(map(str, inputs)))[:4]}"
+        return f"localhost/{application.name}:{application.source.packed['id']}-{digest(' '.join(map(str, inputs)))[:4]}"
 
     @derived
     def environment(self) -> dict[str, str]:
@@ -54,7 +54,7 @@ class Image(Section):
             "BUILD_PACKAGES": " ".join(settings.items("celery_app_build_packages")),
             "PACKAGES": " ".join(settings.items("celery_app_packages")),
             "NAME": self.model.celery_app.name,
-            "RELEASE": self.model.celery_app.packed["id"],
+            "RELEASE": self.model.celery_app.source.packed["id"],
         }
         secrets = [*settings.items("site_image_build_secrets"), "environment"]
         return build_command(settings.text("image_engine"), settings.text("image_directory"), self.name, arguments, secrets)
@@ -92,7 +92,7 @@ class Compose(Section):
 
     @derived
     def brokers(self) -> list[str]:
-        return ["redis", "rabbitmq"] if self.model.celery_app.prefers_rabbitmq else ["redis"]
+        return ["redis", "rabbitmq"] if self.model.celery_app.client.prefers_rabbitmq else ["redis"]
 
     @derived
     def debian_build(self) -> dict[str, Any]:
@@ -108,12 +108,12 @@ class Compose(Section):
     def environment(self) -> dict[str, Any]:
         """The environment of workers and beat, as on hosts."""
         application = self.model.celery_app
-        optional = {"TZ": self.settings.text("celery_app_timezone"), "STATE_FOLDERS": " ".join(application.state_folders)}
+        optional = {"TZ": self.settings.text("celery_app_timezone"), "STATE_FOLDERS": " ".join(application.files.state_folders)}
         return {
-            **compose_settings(application.runtime_settings),
+            **compose_settings(application.runtime.runtime_settings),
             **self.settings.mapping("celery_app_environment"),
             **{name: value for name, value in optional.items() if value},
-            **application.credential_files,
+            **application.client.credential_files,
         }
 
     @derived
@@ -126,7 +126,9 @@ class Compose(Section):
 
     @derived
     def secret_files(self) -> dict[str, Any]:
-        return self.model.celery_app.container_credentials | {f"monitor_{name}": secret for name, secret in self.monitor_secrets.items()}
+        return self.model.celery_app.client.container_credentials | {
+            f"monitor_{name}": secret for name, secret in self.monitor_secrets.items()
+        }
 
     @derived
     def beat_command(self) -> list[str]:

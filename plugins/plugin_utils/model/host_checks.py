@@ -63,9 +63,10 @@ class HostChecks(Section):
         ends = [f"worker@{worker['name']}.service" for worker in settings.items("celery_worker_list") if self._has("celery_worker")]
         ends += ["beat.service"] if self._has("celery_beat") else []
         ends += [
-            f"timer@{one['name']}.timer" if one.get("schedule") else f"companion@{one['name']}.service" for one in application.companions
+            f"timer@{one['name']}.timer" if one.get("schedule") else f"companion@{one['name']}.service"
+            for one in application.fleet.companions
         ]
-        return [f"{application.units}-{end}" for end in ends]
+        return [f"{application.files.units}-{end}" for end in ends]
 
     @derived
     def units(self) -> list[str]:

@@ -74,4 +74,9 @@ class Migration(Section):
         """The names of the environment variables that the new workers receive."""
         of_workers = [name for worker in self.settings.items("celery_worker_list") for name in worker.get("environment") or ()]
         timezone = ["TZ"] if self.settings.flag("celery_app_timezone") else []
-        return [*self.model.celery_app.other_variables, *self.settings.mapping("site_app_secret_environment"), *timezone, *of_workers]
+        return [
+            *self.model.celery_app.runtime.other_variables,
+            *self.settings.mapping("site_app_secret_environment"),
+            *timezone,
+            *of_workers,
+        ]

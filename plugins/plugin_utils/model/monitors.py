@@ -118,11 +118,11 @@ class CeleryMonitor(Client):
     @derived
     def has_certificate(self) -> bool:
         application, settings = self.model.celery_app, self.settings
-        if not (self.tls and application.has_certificate):
+        if not (self.tls and application.client.has_certificate):
             return False
         return (
-            application.broker.server is not None
-            or any(endpoint.rpartition(":")[0] in self.broker_url for endpoint in application.own_servers["endpoints"])
+            application.client.broker.server is not None
+            or any(endpoint.rpartition(":")[0] in self.broker_url for endpoint in application.client.own_servers["endpoints"])
             or (settings.in_group("pki") and not settings.flag("pki_private_ca"))
         )
 

@@ -40,6 +40,16 @@ class part(Generic[S]):
         return self.kind(self._name, model, Settings(model.inputs))
 
 
+class component(Generic[S]):
+    """Declares one subject of a large section. Jinja reads its attributes as the section's own."""
+
+    def __init__(self, kind: type[S]) -> None:
+        self.kind = kind
+
+    def __get__(self, section: Section, owner: type | None = None) -> S:
+        return self.kind(section.role, section.model, section.settings)
+
+
 class derived(Generic[T]):
     """Declares an attribute of a section. It is computed on first use, so an invalid setting only affects the attributes that read it."""
 
@@ -51,10 +61,35 @@ class derived(Generic[T]):
         return section.settings.inputs.remember(f"{section.role}.{self._compute.__name__}", lambda: self._compute(section))
 
 
-def attributes(kind: type[Section]) -> set[str]:
-    """Return the names that a section offers to Jinja: its derived values and its lowercase constants."""
+def attributes(kind: type[Section]) -> Mapping[str, type[Section]]:
+    """Return the names that a section offers to Jinja, each with the class that has it: the section's own, or a component's.
+
+    These are the derived values and the lowercase constants.
+
+    Raises:
+        TypeError: if two of the classes have the same name, under which their values would be cached.
+    """
     members = {name: value for base in reversed(kind.__mro__) for name, value in vars(base).items()}
-    return {name for name, value in members.items() if name.islower() and name[0] != "_" and isinstance(value, derived | str | int | tuple)}
+    found: dict[str, type[Section]] = {}
+    for name, member in members.items():
+        offered: Mapping[str, type[Section]] = {}
+        if isinstance(member, component):
+            offered = attributes(member.kind)
+        elif name.islower() and not name.startswith("_") and isinstance(member, derived | str | int | tuple):
+            offered = {name: kind}
+        repeated = found.keys() & offered.keys()
+        if repeated:
+            raise TypeError(f"{kind.__name__} has these attributes twice: {', '.join(sorted(repeated))}")
+        found.update(offered)
+    return found
+
+
+def value_of(section: Section, name: str) -> Any:
+    """Return one of the `attributes` of a section. Raises KeyError for any other name."""
+    owner = attributes(type(section))[name]
+    if isinstance(section, owner):
+        return getattr(section, name)
+    return getattr(owner(section.role, section.model, section.settings), name)
 
 
 def as_data(value: Any) -> Any:

@@ -59,11 +59,13 @@ class CeleryWorker(Section):
     @derived
     def files(self) -> list[dict[str, Any]]:
         application = self.model.celery_app
-        return workers.unit_files(self._workers(), f"{application.next}/units/{application.units}-worker", application.unit_type)
+        return workers.unit_files(
+            self._workers(), f"{application.files.next}/units/{application.files.units}-worker", application.files.unit_type
+        )
 
     @derived
     def claims(self) -> list[dict[str, str]]:
-        return [{"unit": f"{self.model.celery_app.units}-worker@{worker['name']}.service"} for worker in self._workers()]
+        return [{"unit": f"{self.model.celery_app.files.units}-worker@{worker['name']}.service"} for worker in self._workers()]
 
     @derived
     def environment(self) -> dict[str, Any]:
@@ -89,11 +91,11 @@ class CeleryWorker(Section):
 
     @derived
     def without_grace(self) -> list[str]:
-        soft = self.model.celery_app.soft_time_limit
+        soft = self.model.celery_app.runtime.soft_time_limit
         # A default that grew with celery_app_time_limit does not apply to a worker with its own hard limit.
         if self.settings.value("celery_app_soft_time_limit") is None:
             soft = min(soft, SOFT_TIME_LIMIT)
-        return workers.workers_without_grace(self._workers(), soft, self.model.celery_app.time_limit)
+        return workers.workers_without_grace(self._workers(), soft, self.model.celery_app.runtime.time_limit)
 
 
 @dataclass(frozen=True)
@@ -150,7 +152,7 @@ class CeleryProducer(Client):
 
     @derived
     def cache_variables(self) -> dict[str, str]:
-        return self.model.celery_app.cache_urls(self.settings.text("celery_producer_user"), "celery_producer_redis_password")
+        return self.model.celery_app.client.cache_urls(self.settings.text("celery_producer_user"), "celery_producer_redis_password")
 
     @derived
     def secret_variables(self) -> list[str] | None:
@@ -158,7 +160,7 @@ class CeleryProducer(Client):
 
     @derived
     def runtime_settings(self) -> dict[str, Any]:
-        return self.model.celery_app.runtime_settings | self.connection | self.settings.mapping("celery_producer_settings")
+        return self.model.celery_app.runtime.runtime_settings | self.connection | self.settings.mapping("celery_producer_settings")
 
     @derived
     def etc(self) -> str:

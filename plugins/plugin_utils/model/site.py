@@ -100,13 +100,13 @@ class Site(Section):
     @derived
     def reads_source(self) -> bool:
         """Whether the run needs the application's source."""
-        return self.deploys_application and not self.model.celery_app.keeps_release
+        return self.deploys_application and not self.model.celery_app.fleet.keeps_release
 
     @derived
     def is_new(self) -> bool:
         """Whether this host joins the deployment or its application. A machine from a disk image has another host's names."""
         has_name = self.settings.host in self.settings.items("__site_identity", "record", "names", default=[])
-        return not has_name or ("celery_app" in self.roles and not self.model.celery_app.running)
+        return not has_name or ("celery_app" in self.roles and not self.model.celery_app.source.running)
 
     @derived
     def excluded_hosts(self) -> list[str]:
@@ -123,7 +123,7 @@ class Site(Section):
             *self.inventory.members(("redis", "redis_sentinel", "rabbitmq", "monitoring")),
         }
         application = self.model.celery_app
-        if "celery_app" in self.roles and application.joins and not application.fleet_releases:
+        if "celery_app" in self.roles and application.fleet.joins and not application.fleet.fleet_releases:
             needed.update([host for host in application.hosts if host in self.excluded_hosts][:1])
         return ",".join(sorted(needed))
 

@@ -30,11 +30,14 @@ def plan(fleet: Fleet, options: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
         raise RefusedError("This run includes no host of the application. Check the inventory and --limit.")
     kinds: Sequence[str] = ALL_SERVICES
     if options.get("worker"):
-        service = named(options["worker"], {name for host in hosts for name in host.model.celery_app.service_names})
-        hosts = [host for host in hosts if service in host.model.celery_app.service_names]
+        service = named(options["worker"], {name for host in hosts for name in host.model.celery_app.files.service_names})
+        hosts = [host for host in hosts if service in host.model.celery_app.files.service_names]
         kinds = (service, f"{service}-overlap*")
     seconds = int(since[:-1]) * SECONDS[since[-1]] if (since := options["since"]) else 0
-    return {host.name: {"units": [f"{host.model.celery_app.units}-{kind}.service" for kind in kinds], "seconds": seconds} for host in hosts}
+    return {
+        host.name: {"units": [f"{host.model.celery_app.files.units}-{kind}.service" for kind in kinds], "seconds": seconds}
+        for host in hosts
+    }
 
 
 def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:

@@ -70,7 +70,7 @@ class Expectations:
 
     def _duties_of(self, name: str) -> Iterator[Duty]:
         host = self.fleet.host(name)
-        settings, machine, prefix = host.settings, self._state(host.model.site.machine), host.model.celery_app.units
+        settings, machine, prefix = host.settings, self._state(host.model.site.machine), host.model.celery_app.files.units
         for worker in settings.items("celery_worker_list") if settings.in_group("celery_worker") else ():
             answers = (worker.get("pool") or settings.text("celery_worker_pool")) != "solo"
             for queue in queue_list(worker["queues"]):

@@ -21,7 +21,10 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
         raise RefusedError("This run includes no worker host of the application. Check the inventory and --limit.")
 
     def request(host: Host) -> Call:
-        directory, history = f"{host.model.celery_app.logs}/{DIRECTORY}", f"{host.settings.text('celery_app_home')}/releases/{HISTORY_FILE}"
+        directory, history = (
+            f"{host.model.celery_app.files.logs}/{DIRECTORY}",
+            f"{host.settings.text('celery_app_home')}/releases/{HISTORY_FILE}",
+        )
         return Call("runs", {"directory": directory, "period": options["period"], "task": options["task"], "history": history})
 
     results = fleet.call(selected, request)

@@ -14,14 +14,13 @@ from ...syntax.addresses import endpoint
 from ...syntax.containers import shell_exports
 from ..accounts import Login, of_purpose, shared_passwords
 from ..certificate_needs import address_on_host, presents_certificate
-from ..connections import CONNECTION_ORIGINS, Connection, Server, broker_aliases
+from ..connections import CONNECTION_ORIGINS, Client, Connection, Server, broker_aliases
 from ..inputs import UndefinedError, unique
 from ..section import derived
-from .fleet import Fleet
 
 
 @dataclass(frozen=True)
-class Connections(Fleet):
+class Connections(Client):
     """Servers, URLs and credentials."""
 
     ORIGINS: ClassVar[Mapping[str, Mapping[str, str]]] = {
@@ -43,7 +42,7 @@ class Connections(Fleet):
     @derived
     def user(self) -> str:
         """The application's user in the brokers. `celery_app_user` is its account on the host."""
-        return self.name
+        return self.model.celery_app.name
 
     def _local_endpoints(self, broker: str) -> tuple[str, ...]:
         """Return the local endpoint of a broker if this machine runs its only node."""
@@ -70,7 +69,7 @@ class Connections(Fleet):
         endpoints = sorted(self._local_endpoints("rabbitmq") or self.settings.items("rabbitmq_endpoints"))
         random.Random(self.settings.host).shuffle(endpoints)  # noqa: S311
         tls = self.settings.flag("rabbitmq_tls")
-        return Server("amqps" if tls else "amqp", tuple(endpoints), self.name if endpoints else "", tls)
+        return Server("amqps" if tls else "amqp", tuple(endpoints), self.model.celery_app.name if endpoints else "", tls)
 
     def _url(self, server: Server) -> str:
         return server.url(self.user) if server.endpoints else ""
@@ -97,6 +96,7 @@ class Connections(Fleet):
 
     def cache_urls(self, user: str, password_variable: str) -> dict[str, str]:
         """Return the variables of `celery_app_cache_url_variables`, with the cache's URL for a user."""
+        name = self.model.celery_app.name
         settings, redis = self.settings, self.model.redis
         if not (names := settings.items("celery_app_cache_url_variables")) or not redis.cache_hosts:
             return {}
@@ -107,11 +107,11 @@ class Connections(Fleet):
             files = {"ssl_ca_certs": "pki_ca_file"}
             if presents_certificate(settings, "redis"):
                 files |= {"ssl_certfile": "pki_client_certificate_file", "ssl_keyfile": "pki_client_key_file"}
-            scheme, query = "rediss", "?" + urlencode({option: settings.text(name) for option, name in files.items()}, safe="/")
+            scheme, query = "rediss", "?" + urlencode({option: settings.text(variable) for option, variable in files.items()}, safe="/")
         login = f"{user}:{quote(settings.text(password_variable), safe='')}"
         server = endpoint(address, settings.of_host(host, "redis_cache_port") or settings.port("redis_cache_port"))
         # Django's `cache.clear()` empties a whole database.
-        database = sorted({*redis.cached_applications, self.name}).index(self.name)
+        database = sorted({*redis.cached_applications, name}).index(name)
         return dict.fromkeys(names, f"{scheme}://{login}@{server}/{database}{query}")
 
     @derived
@@ -238,7 +238,7 @@ class Connections(Fleet):
 
     @derived
     def revision_credentials(self) -> dict[str, Any]:
-        return self.container_credentials if self.in_container else self.service_credentials
+        return self.container_credentials if self.model.celery_app.in_container else self.service_credentials
 
     @derived
     def credential_variables(self) -> list[str]:
@@ -254,4 +254,5 @@ class Connections(Fleet):
 
     @derived
     def shared_passwords(self) -> list[str]:
-        return shared_passwords({"redis": self.model.redis.own_users, "rabbitmq": self.model.rabbitmq.own_users}, self.name)
+        users = {"redis": self.model.redis.own_users, "rabbitmq": self.model.rabbitmq.own_users}
+        return shared_passwords(users, self.model.celery_app.name)

@@ -7,17 +7,16 @@ from dataclasses import dataclass
 from ...application.commands import commands_report
 from ...application.workers import pool_options
 from ..inputs import as_number
-from ..section import derived
-from .client import Connections
+from ..section import Section, derived
 
 
 @dataclass(frozen=True)
-class Commands(Connections):
+class Commands(Section):
     """Command lines, and the report on the deploy commands."""
 
     @derived
     def cli(self) -> list[str]:
-        return ["celery-exec", "--application", self.name, "celery-platform"]
+        return ["celery-exec", "--application", self.model.celery_app.name, "celery-platform"]
 
     @derived
     def round_trip(self) -> list[str]:
@@ -30,7 +29,8 @@ class Commands(Connections):
         if not settings.in_group("celery_worker"):
             return []
         command = [*self.round_trip, "--answer"]
-        if self.is_rollback or settings.switch("site_keep_release") or settings.text("celery_app_deploy_broken_tasks") == "ignore":
+        deploys_code = not self.model.celery_app.is_rollback and not settings.switch("site_keep_release")
+        if not deploys_code or settings.text("celery_app_deploy_broken_tasks") == "ignore":
             return command
         peers = self.model.site.inventory.worker_names(self.model.celery_worker.hosts)
         watch = settings.number("celery_app_deploy_watch")
@@ -39,43 +39,45 @@ class Commands(Connections):
     @derived
     def demo(self) -> str:
         """The command that sends tasks through all queues."""
-        is_example = self.name == "orders" and self.settings.text("celery_app_source") == "examples/orders"
+        is_example = self.model.celery_app.name == "orders" and self.settings.text("celery_app_source") == "examples/orders"
         return "python -m orders.demo" if is_example else "celery-platform round-trip"
 
     @derived
     def check_options(self) -> list[str]:
         """The options of `celery-platform check`."""
+        application = self.model.celery_app
+        client = application.client
         settings, options = self.settings, []
         # A managed server must respond. The run configures or repairs the inventory's own after the check, and a rollback changes none.
-        if any(connection.is_managed for connection in self.connections) and not self.is_rollback:
-            servers = {"broker": self.broker.server, "result-backend": self.backend.server}
+        if any(connection.is_managed for connection in client.connections) and not application.is_rollback:
+            servers = {"broker": client.broker.server, "result-backend": client.backend.server}
             options += ["--broker", *(f"--allow-unchecked={name}" for name, server in servers.items() if server)]
         # An earlier release may lack the option, and a repair must not depend on the database.
-        if settings.switch("celery_app_check_database") and not self.is_rollback and not settings.switch("site_keep_release"):
+        if settings.switch("celery_app_check_database") and not application.is_rollback and not settings.switch("site_keep_release"):
             options.append("--database")
-        if self.broker_url.startswith("amqp"):
-            timeout = settings.number("rabbitmq_consumer_timeout" if self.uses_rabbitmq else "rabbitmq_managed_consumer_timeout")
-            limits = [f"{worker['name']}={as_number(worker['time_limit'])}" for worker in self._workers() if "time_limit" in worker]
+        if client.broker_url.startswith("amqp"):
+            timeout = settings.number("rabbitmq_consumer_timeout" if client.uses_rabbitmq else "rabbitmq_managed_consumer_timeout")
+            limits = [f"{worker['name']}={as_number(worker['time_limit'])}" for worker in application.workers() if "time_limit" in worker]
             options += [f"--consumer-timeout={timeout}", *(f"--worker-time-limit={limit}" for limit in limits)]
         options.append(f"--scheduler={settings.text('celery_beat_scheduler')}" if settings.in_group("celery_beat") else "")
         # A host that runs only beat has the same application, whose tasks may all come from a worker's option.
-        workers = self.model.site.inventory.workers(host for host in self.hosts if host in settings.group("celery_worker"))
+        workers = self.model.site.inventory.workers(host for host in application.hosts if host in settings.group("celery_worker"))
         options += sorted({str(word) for one in workers for word in one.get("arguments") or () if str(word).startswith("--include=")})
-        # A host without workers must not fail for a pool that it never uses.
-        pools = (
-            pool_options(self._workers(), settings.text("celery_worker_pool")) if settings.in_group("celery_worker") else ["--pool=none"]
-        )
-        return options + pools
+        if not settings.in_group("celery_worker"):
+            # A host without workers must not fail for a pool that it never uses.
+            return [*options, "--pool=none"]
+        return options + pool_options(application.workers(), settings.text("celery_worker_pool"))
 
     @derived
     def failure_note(self) -> str:
         """What a failed run reports about the deploy commands. They ran on one host, which may not be this one."""
+        application = self.model.celery_app
         settings = self.settings
         has_commands = settings.flag("celery_app_deploy_commands")
-        hosts = self.hosts if has_commands or self.is_rollback else []
+        hosts = application.hosts if has_commands or application.is_rollback else []
         results = [result for host in hosts for result in settings.items("__celery_app_commands_run", "results", host=host, default=[])]
-        if report := commands_report(results, "rollback" if self.is_rollback else "deploy"):
+        if report := commands_report(results, "rollback" if application.is_rollback else "deploy"):
             return report
-        if has_commands and not self.is_rollback and settings.flag("__celery_app_checked", "new_release", default=False):
+        if has_commands and not application.is_rollback and settings.flag("__celery_app_checked", "new_release", default=False):
             return "An earlier run executed the deploy commands of this release, and their changes were not reverted."
         return ""

@@ -9,35 +9,38 @@ from dataclasses import dataclass
 from ...application.workers import release_search_path
 from ...syntax.containers import volume_options
 from ..inputs import unique
-from ..section import derived
-from .client import Connections
+from ..section import Section, derived
 
 
 @dataclass(frozen=True)
-class Files(Connections):
+class Files(Section):
     """Directories, units, packages and container options. Paths and units have the application's name, because a host may serve several."""
 
     @derived
     def units(self) -> str:
         """The prefix of its units."""
-        return f"celery-{self.name}"
+        return f"celery-{self.model.celery_app.name}"
 
     @derived
     def service_names(self) -> list[str]:
         """This host's services without the prefix of their units: `worker@NAME`, `beat`, `companion@NAME` and `timer@NAME`."""
-        settings = self.settings
-        workers = settings.items("celery_worker_list") if settings.in_group("celery_worker") else []
-        names = [f"worker@{worker['name']}" for worker in workers] + ["beat"] * settings.in_group("celery_beat")
-        return names + [f"{'timer' if one.get('schedule') else 'companion'}@{one['name']}" for one in self.possible_companions]
+        application = self.model.celery_app
+        names = [f"worker@{worker['name']}" for worker in application.workers()]
+        if self.settings.in_group("celery_beat"):
+            names.append("beat")
+        for companion in application.fleet.possible_companions:
+            kind = "timer" if companion.get("schedule") else "companion"
+            names.append(f"{kind}@{companion['name']}")
+        return names
 
     @derived
     def unit_type(self) -> str:
         """Quadlet generates the units of containers from files of their own type (podman-systemd.unit(5))."""
-        return "container" if self.in_container else "service"
+        return "container" if self.model.celery_app.in_container else "service"
 
     @derived
     def etc(self) -> str:
-        return f"/etc/celery/{self.name}"
+        return f"/etc/celery/{self.model.celery_app.name}"
 
     @derived
     def next(self) -> str:
@@ -46,11 +49,11 @@ class Files(Connections):
 
     @derived
     def logs(self) -> str:
-        return f"/var/log/celery/{self.name}"
+        return f"/var/log/celery/{self.model.celery_app.name}"
 
     @derived
     def state(self) -> str:
-        return f"/var/lib/celery/{self.name}"
+        return f"/var/lib/celery/{self.model.celery_app.name}"
 
     @derived
     def state_folders(self) -> list[str]:
@@ -61,20 +64,24 @@ class Files(Connections):
     @derived
     def links(self) -> list[dict[str, str]]:
         """The stable names of the current revision's parts."""
-        paths = {"celery.env": f"{self.etc}/celery.env", "credentials": f"{self.etc}/credentials", "release": f"{self._home()}/current"}
+        paths = {
+            "celery.env": f"{self.etc}/celery.env",
+            "credentials": f"{self.etc}/credentials",
+            "release": f"{self.model.celery_app.home()}/current",
+        }
         return [{"path": path, "to": part} for part, path in paths.items()]
 
     @derived
     def closed_paths(self) -> str:
         """A pattern for the directories that cannot be made writable for the services."""
-        return f"^(/(boot|dev|etc|home|opt/celery|proc|root|run|sys|tmp|usr|var/tmp)|{re.escape(self._home())})(/|$)"
+        return f"^(/(boot|dev|etc|home|opt/celery|proc|root|run|sys|tmp|usr|var/tmp)|{re.escape(self.model.celery_app.home())})(/|$)"
 
     def _allows(self, allowance: str) -> bool:
         return allowance in self.settings.items("celery_app_sandbox_allow")
 
     @derived
     def default_umask(self) -> str:
-        return "0022" if self.in_container else "0077"
+        return "0022" if self.model.celery_app.in_container else "0077"
 
     @derived
     def shares_state(self) -> bool:
@@ -92,7 +99,7 @@ class Files(Connections):
     @derived
     def worker_units(self) -> list[str]:
         """The workers' unit files, relative to a revision."""
-        return [f"units/{self.units}-worker@{worker['name']}.{self.unit_type}" for worker in self._workers()]
+        return [f"units/{self.units}-worker@{worker['name']}.{self.unit_type}" for worker in self.model.celery_app.workers()]
 
     @derived
     def beat_units(self) -> list[str]:
@@ -101,15 +108,16 @@ class Files(Connections):
     @derived
     def revision_contents(self) -> list[str]:
         """The files of a revision. One that a rollback returns to was written with other settings."""
-        if self.is_rollback:
+        application = self.model.celery_app
+        if application.is_rollback:
             return ["*"]
-        credentials = [f"credentials/{name}" for name in self.revision_credentials]
-        environment = "run" if self.in_container else "secret.env"
+        credentials = [f"credentials/{name}" for name in application.client.revision_credentials]
+        environment = "run" if application.in_container else "secret.env"
         return ["celery.env", "platform.conf", "release", environment, *credentials, *self.worker_units, *self.beat_units]
 
     @derived
     def packages(self) -> list[str]:
-        if self.in_container:
+        if self.model.celery_app.in_container:
             return ["logrotate", "catatonit", "podman", *(["runc"] if self.uses_runc else [])]
         return ["logrotate", "python3-packaging", "python3-venv", *self.settings.items("celery_app_packages")]
 
@@ -118,7 +126,7 @@ class Files(Connections):
     @derived
     def in_image(self) -> bool:
         """A Compose project builds an image whatever `celery_app_runtime` is."""
-        return self.in_container or self.settings.flag("__celery_app_for_compose", default=False)
+        return self.model.celery_app.in_container or self.settings.flag("__celery_app_for_compose", default=False)
 
     @derived
     def uses_runc(self) -> bool:
@@ -133,10 +141,13 @@ class Files(Connections):
     @derived
     def podman_options(self) -> list[str]:
         """The options that give a container the user, network, settings, directories and certificates of a service."""
+        client = self.model.celery_app.client
         settings = self.settings
-        tls_files = [self.tls_ca_file, self.tls_cert_file, self.tls_key_file, settings.text("pki_ca_file") if self.has_certificate else ""]
+        tls_files = [client.tls_ca_file, client.tls_cert_file, client.tls_key_file]
+        if client.has_certificate:
+            tls_files.append(settings.text("pki_ca_file"))
         volumes = ["/etc/passwd:ro", "/etc/group:ro", self.state, self.logs, *settings.items("celery_app_writable_paths")]
-        groups = [settings.text("pki_client_group") if self.tls_key_file else "", settings.text("celery_app_shared_group")]
+        groups = [settings.text("pki_client_group") if client.tls_key_file else "", settings.text("celery_app_shared_group")]
         return [
             *(["--runtime=runc"] if self.uses_runc else []),
             *("--read-only", "--cap-drop=all", "--security-opt=no-new-privileges", "--network=host", "--env-host", "--env=HOME"),

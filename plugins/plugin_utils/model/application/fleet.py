@@ -9,37 +9,37 @@ from typing import Any
 from ....module_utils.host.systemd_units import DRAINED
 from ....module_utils.releases.release_history import release_id
 from ...queues import queue_list
-from ..section import derived
+from ..section import Section, derived
 from ..topology import is_placed_once, runs_companion
-from .base import Base
 
 
 @dataclass(frozen=True)
-class Fleet(Base):
+class Fleet(Section):
     """The preflight's results of all hosts. A host that the run has not reached has none."""
 
     def _is_drained(self, host: str) -> bool:
         return DRAINED in self.model.probe.optional.of(host).paths
 
     def _release_of(self, host: str) -> str:
-        return release_id(os.path.basename(self._running_on(host).get("release", "")))
+        return release_id(os.path.basename(self.model.celery_app.running_on(host).get("release", "")))
 
     @derived
     def unseen_hosts(self) -> list[str]:
         """The hosts that are unreachable or outside the run."""
-        return [host for host in self.hosts if not self.model.probe.optional.of(host).roles]
+        return [host for host in self.model.celery_app.hosts if not self.model.probe.optional.of(host).roles]
 
     # Releases
 
     @derived
     def fleet_releases(self) -> list[dict[str, str]]:
         """The `id`, the `commit` and the `hosts` of each release that runs. Drained hosts count only if no other host can have one."""
-        deployed = [host for host in self.hosts if self._release_of(host)]
+        application = self.model.celery_app
+        deployed = [host for host in application.hosts if self._release_of(host)]
         serving = [host for host in deployed if not self._is_drained(host)] or ([] if self.unseen_hosts else deployed)
         found = []
         for release in sorted({*map(self._release_of, serving)}):
             hosts = [host for host in serving if self._release_of(host) == release]
-            commits = (commit for host in hosts if (commit := self._running_on(host).get("commit")))
+            commits = (commit for host in hosts if (commit := application.running_on(host).get("commit")))
             found.append({"id": release, "commit": next(commits, ""), "hosts": ", ".join(hosts)})
         return found
 
@@ -60,7 +60,8 @@ class Fleet(Base):
     @derived
     def fleet_commands(self) -> list[str] | None:
         """The digests of the deploy commands that have run for the fleet's release; None if they are unknown."""
-        found = (self._running_on(host).get("commands") for host in self.hosts if not self._joins(host))
+        application = self.model.celery_app
+        found = (application.running_on(host).get("commands") for host in application.hosts if not self._joins(host))
         return next((commands for commands in found if commands is not None), None)
 
     @derived
@@ -70,23 +71,25 @@ class Fleet(Base):
     @derived
     def builder(self) -> str:
         """The host that packs the release on the controller."""
+        application = self.model.celery_app
         if not self.settings.switch("site_keep_release"):
-            return self.first_host
-        return next((host for host in self.hosts if host in self.settings.play_hosts and self._joins(host)), "")
+            return application.first_host
+        return next((host for host in application.hosts if host in self.settings.play_hosts and self._joins(host)), "")
 
     @derived
     def duties(self) -> dict[str, Any]:
         """The `queues` of each host, whether it runs `beat`, and whether its machine `is_shared` with other applications."""
+        application = self.model.celery_app
         settings, site = self.settings, self.model.site
         machines = site.inventory.machine_names(site.inventory.members(("celery_worker", "celery_beat")))
-        workers = {host: site.inventory.workers([host]) for host in self.hosts if host in settings.group("celery_worker")}
+        workers = {host: site.inventory.workers([host]) for host in application.hosts if host in settings.group("celery_worker")}
         return {
             host: {
                 "queues": [queue for worker in workers.get(host, ()) for queue in queue_list(worker["queues"])],
                 "beat": host in settings.group("celery_beat"),
                 "is_shared": len(machines.get(host, ())) > 1,
             }
-            for host in self.hosts
+            for host in application.hosts
         }
 
     # Companions
@@ -100,7 +103,8 @@ class Fleet(Base):
     @derived
     def companions(self) -> list[dict[str, Any]]:
         """The companions that this host runs. A rollback moves none, so it keeps any that the host has."""
-        if self.is_rollback or len(self.hosts) < 2:
+        application = self.model.celery_app
+        if application.is_rollback or len(application.hosts) < 2:
             return self.possible_companions
         return [one for one in self.possible_companions if not is_placed_once(one) or self._host_of(one["name"]) == self.settings.host]
 
@@ -111,7 +115,9 @@ class Fleet(Base):
 
     def _host_of(self, companion: str) -> str:
         """Return the host of a scheduled companion, which stays where it is. A machine from a drained host's image has a copy of it."""
-        hosts = [host for host in self.hosts if f"celery-{self.name}-timer@{companion}.timer" in self._running_on(host).get("timers", ())]
+        application = self.model.celery_app
+        timer = f"celery-{application.name}-timer@{companion}.timer"
+        hosts = [host for host in application.hosts if timer in application.running_on(host).get("timers", ())]
         if not hosts and not self.unseen_hosts:
-            hosts = [host for host in self.hosts if host in self.settings.items("ansible_play_batch")]
-        return min(hosts, key=lambda host: (self._is_drained(host), not self._running_on(host)), default="")
+            hosts = [host for host in application.hosts if host in self.settings.items("ansible_play_batch")]
+        return min(hosts, key=lambda host: (self._is_drained(host), not application.running_on(host)), default="")

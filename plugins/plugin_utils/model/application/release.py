@@ -10,8 +10,7 @@ from typing import Any
 from ....module_utils.releases.release_history import release_id
 from ...application.sources import Source, application_source
 from ..inputs import UndefinedError, unique
-from ..section import derived
-from .fleet import Fleet
+from ..section import Section, derived
 
 
 def digest(text: str) -> str:
@@ -20,7 +19,7 @@ def digest(text: str) -> str:
 
 
 @dataclass(frozen=True)
-class Release(Fleet):
+class Release(Section):
     """The source, the release that is built from it, and the release that is running."""
 
     @derived
@@ -46,20 +45,21 @@ class Release(Fleet):
 
     @derived
     def checkout(self) -> str:
-        return f"{self.settings.text('celery_app_build_directory')}/{self.name}-{digest(self.git['repository'])[:8]}.git"
+        return f"{self.settings.text('celery_app_build_directory')}/{self.model.celery_app.name}-{digest(self.git['repository'])[:8]}.git"
 
     @derived
     def sources(self) -> list[Any]:
         """The different sources that the application's hosts name."""
-        return unique(self.settings.value("celery_app_source", host=host, default="") or "" for host in self.hosts)
+        return unique(self.settings.value("celery_app_source", host=host, default="") or "" for host in self.model.celery_app.hosts)
 
     @derived
     def packed(self) -> dict[str, Any]:
         """The archive that the first reachable host of the application has packed."""
-        for host in self.hosts:
+        application = self.model.celery_app
+        for host in application.hosts:
             if "id" in (pack := self.settings.mapping("__celery_app_pack", host=host, default={})):
                 return pack
-        raise UndefinedError(f"No host of {self.name} has packed its source")
+        raise UndefinedError(f"No host of {application.name} has packed its source")
 
     @derived
     def python_directory(self) -> str:
@@ -68,7 +68,7 @@ class Release(Fleet):
         if not re.fullmatch(r"3([.][0-9]{1,2}){1,2}", version):
             return ""
         checksum = self.settings.text("celery_app_python_download", "sha256", default="")
-        return f"{self._home()}/py{version}-uv{checksum[:8]}"
+        return f"{self.model.celery_app.home()}/py{version}-uv{checksum[:8]}"
 
     @derived
     def interpreter(self) -> str:
@@ -84,7 +84,7 @@ class Release(Fleet):
     @derived
     def host_pythons(self) -> list[str]:
         """The Python versions that the preflight found on the application's hosts."""
-        return [version for host in self.hosts for version in self.model.probe.optional.of(host).pythons.values()]
+        return [version for host in self.model.celery_app.hosts for version in self.model.probe.optional.of(host).pythons.values()]
 
     @derived
     def python_version(self) -> str:
@@ -96,7 +96,7 @@ class Release(Fleet):
     @derived
     def release(self) -> str:
         """A release holds the name of an image, or a virtual environment, which belongs to one Python."""
-        if self.in_container:
+        if self.model.celery_app.in_container:
             return f"{self.model.image.name.rpartition(':')[2]}-container"
         python = self.settings.text("celery_app_python")
         suffix = self.model.site.python_suffix if python == "python3" else re.sub("[^A-Za-z0-9.]+", "_", python).strip("_")
@@ -105,23 +105,24 @@ class Release(Fleet):
     @derived
     def is_fleet_release(self) -> bool:
         """Whether the release that this run builds is the release that the other hosts run."""
-        return [release_id(self.release)] == [release["id"] for release in self.fleet_releases]
+        return [release_id(self.release)] == [release["id"] for release in self.model.celery_app.fleet.fleet_releases]
 
     @derived
     def release_directory(self) -> str:
-        return self.running_value("release") if self.keeps_release else f"{self._home()}/releases/{self.release}"
+        application = self.model.celery_app
+        return self.running_value("release") if application.fleet.keeps_release else f"{application.home()}/releases/{self.release}"
 
     @derived
     def running(self) -> dict[str, Any]:
         """The revision that this host runs, as the module celery_deployed describes it; empty if there is none."""
-        return self.model.probe.optional.applications.get(self.name, {})
+        return self.model.probe.optional.applications.get(self.model.celery_app.name, {})
 
     def running_value(self, key: str) -> str:
         if key not in self.running:
-            raise UndefinedError(f"The preflight found no {key} of {self.name}.")
+            raise UndefinedError(f"The preflight found no {key} of {self.model.celery_app.name}.")
         return str(self.running[key] or "")
 
     @derived
     def deployed(self) -> bool:
         """Whether the host has releases. Without any, check mode cannot go on."""
-        return self.model.site.has_path(f"{self._home()}/releases")
+        return self.model.site.has_path(f"{self.model.celery_app.home()}/releases")

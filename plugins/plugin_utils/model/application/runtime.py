@@ -9,8 +9,7 @@ from typing import Any
 from ...application.commands import shell_syntax
 from ...queues import queue_list
 from ..inputs import as_number
-from ..section import derived
-from .client import Connections
+from ..section import Section, derived
 
 #: The runtime package's defaults in seconds (runtime/src/celery_platform/settings/model.py).
 SOFT_TIME_LIMIT, TIME_LIMIT, VISIBILITY_TIMEOUT = 600, 900, 3600
@@ -22,14 +21,14 @@ def time_limit(soft: Any, hard: Any) -> Any:
 
 
 @dataclass(frozen=True)
-class Runtime(Connections):
+class Runtime(Section):
     """Settings, environment variables and time limits."""
 
     @derived
     def runtime_settings(self) -> dict[str, Any]:
         """The runtime package's settings by name. None leaves a setting out."""
         layers = map(self.settings.mapping, ("site_runtime_defaults", "celery_app_settings", "site_runtime_settings"))
-        return {name: value for layer in (*layers, self.connection) for name, value in layer.items()}
+        return {name: value for layer in (*layers, self.model.celery_app.client.connection) for name, value in layer.items()}
 
     @derived
     def runtime_variables(self) -> dict[str, Any]:
@@ -46,7 +45,7 @@ class Runtime(Connections):
     @derived
     def other_variables(self) -> list[str]:
         """The names of the application's environment variables that are not secret."""
-        return [*self.settings.mapping("celery_app_environment"), *self.credential_variables]
+        return [*self.settings.mapping("celery_app_environment"), *self.model.celery_app.client.credential_variables]
 
     @derived
     def all_variables(self) -> list[str]:
