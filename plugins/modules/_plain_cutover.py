@@ -9,6 +9,10 @@ short_description: Stop the services of plain Celery, then disable or restart th
 description:
   - Internal to the migration playbook. It is skipped in check mode.
   - If the run's deploy lock is released or expires before the commit, a watchdog process on the host rolls back.
+  - A plain C(systemctl stop) sends SIGTERM to a worker's pool processes too, and SIGKILL after 90 seconds. Both abort running tasks.
+    This module signals only the main Celery processes of a unit, and waits for them.
+  - A unit without a Python process of its own, such as one that controls a container, is stopped as its unit file specifies.
+  - The old unit files are never changed or deleted. A supervisord program is disabled with C(autostart=false) in its section.
 options:
   step:
     description:

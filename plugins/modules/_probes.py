@@ -38,7 +38,7 @@ from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 
 
 def implementation(name: str) -> ModuleType:
-    """Return the code of a module. Raises KeyError if it is not a probe."""
+    """Return the code of a probe. Raises KeyError if there is no such probe."""
     # A host compiles each file that it imports, and Ansible only ships the files that import statements name.
     probe: ModuleType
     if name == "probe_host":

@@ -18,7 +18,6 @@ options:
     description: A mapping of vhosts to the names of their task queues. Queues in other vhosts are neither moved nor counted.
     type: dict
     required: true
-  patience: {description: Seconds to wait for elections and for replicas that are catching up., type: int, default: 60}
 author: Celery Platform
 """
 
@@ -43,6 +42,8 @@ from ..module_utils.rabbitmq.erlang import script
 
 #: Transfers per command, so that the command ends within its timeout even if every target lags.
 BATCH = 50
+#: Seconds to wait for elections and for replicas that are catching up.
+PATIENCE = 60
 
 
 class Queue(NamedTuple):
@@ -103,12 +104,11 @@ def main() -> None:
         argument_spec={
             "node": {"type": "str", "required": True},
             "task_queues": {"type": "dict", "required": True},
-            "patience": {"type": "int", "default": 60},
         },
         supports_check_mode=True,
     )
     rabbit, task_queues = Rabbit(module, module.params["node"]), module.params["task_queues"]
-    deadline = time.monotonic() + module.params["patience"]
+    deadline = time.monotonic() + PATIENCE
     changed = False
     try:
         while True:

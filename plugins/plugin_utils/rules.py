@@ -28,7 +28,7 @@ variable's type is `int`. A rule whose variable is missing or has the wrong type
 attributes of `__probe`, which model/probe.py declares. An undeclared name is an error.
 
     name       The start of its values' paths in model/probe.py.
-    module     A module that plugins/modules/_probes.py knows. `ansible-doc probe_host` describes the most common module.
+    module     A probe that plugins/modules/_probes.py knows. `ansible-doc probe_host` describes the most common probe.
     arguments  The module's arguments, which can be templates.
     when       An optional condition for running the probe.
 

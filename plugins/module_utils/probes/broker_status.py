@@ -1,4 +1,4 @@
-"""Module `broker_status`: one line about each broker on the host."""
+"""Probe `broker_status`: one line about each broker on the host."""
 
 from __future__ import annotations
 
@@ -44,7 +44,10 @@ ARGUMENTS = {"redis": {name: value for name, value in SERVER.items() if name != 
 
 
 def probe(module: AnsibleModule) -> dict[str, Any]:
-    """Return the module's result."""
+    """Describe the server `redis` and the node `rabbitmq`, under these keys. The line of a silent one begins with "not responding".
+
+    `redis_refuses` is whether the disk guard makes Redis refuse new tasks.
+    """
     told: dict[str, Any] = {"redis": "", "redis_refuses": False, "rabbitmq": ""}
     try:
         told["redis"], told["redis_refuses"] = redis_line(module.params["redis"]) if module.params["redis"] else ("", False)

@@ -1,4 +1,19 @@
-"""Module `probe_ownership`: the services and files that the roles claim, and their current owners."""
+"""Probe `probe_ownership`: the services and files that the roles claim, and their current owners.
+
+The claims of all roles are in roles/site/vars/main/ownership.yml. A claim whose `when` is false is skipped. Each has one of these keys:
+
+    service  The unit of a Debian package that a role configures. It is in use if no role has configured it and it runs, a glob of `data`
+             matches anything but `stock`, or a configuration file of `packages` was edited. A stopped service is not in use if `trace`
+             exists. `takeover` is its name in site_takeover. `beside` is the unit that a role runs instead of changing it.
+    unit     A glob of the names of units that a role writes.
+    path     A file or directory that a role writes. It is the role's if it contains the string `containing`, is a link that matches a
+             glob of `link`, belongs to the role's own account `owner`, or if a glob of `proof` matches.
+    parent   A directory that the account `user` must be able to enter; without `user`, every account.
+    port     A port on which only a unit that matches a glob of `holders` may listen, at the addresses `binds`. `variable` sets it.
+    account  A name to look up.
+
+A conflict with a `unit` or `path` that has `avoid` is not an error, because the role then uses another name.
+"""
 
 from __future__ import annotations
 
@@ -206,7 +221,25 @@ ARGUMENTS = {"claims": {"type": "list", "elements": "dict", "required": True}}
 
 
 def probe(module: AnsibleModule) -> dict[str, Any]:
-    """Return the module's result."""
+    """Examine the `claims`, and fail the module if the host cannot be read. The result has these keys.
+
+    in_use          The reasons why a service counts as in use, for each `takeover` name.
+    taken_over      Units that are in use, or were before a run took them over.
+    foreign         Claimed paths and units that someone else wrote.
+    avoided         The `avoid` values of claims that conflict.
+    closed          Parent directories that other accounts cannot enter.
+    ports           Ports that another service holds, each with its `variable` and a `description`.
+    accounts        For each claimed account that exists: `uid`, `home`, whether a group has its name (`has_group`), and the ID of its
+                    primary group if that is another group (`other_group`).
+    units           Unit files that roles wrote.
+    traced_units    Units of which a role may have left a file, a drop-in or a record. No other unit needs to be stopped or removed.
+    verified_files  Digests of the `config_files` tasks whose files are untouched since a run has found them correct.
+    installed       Applications that have a revision directory, whether or not they were ever activated.
+    records         Files to create before packages are installed, so that later runs know which services were installed or taken over.
+    legacy          Whether the host's services predate revisions, and need a migration.
+    applications    The profile of each application, as the module `celery_deployed` returns it.
+    deployed        Whether an application has been activated.
+    """
     try:
         found = examine(module, module.params["claims"])
     except OSError as error:

@@ -1,4 +1,7 @@
-"""Module `unit_order`: missing units and ordering cycles."""
+"""Probe `unit_order`: missing units and ordering cycles.
+
+systemd ignores an After= that names an unknown unit, and breaks an ordering cycle at boot by not starting one of its units.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +44,11 @@ ARGUMENTS = {name: {"type": "list", "elements": "str", "required": True} for nam
 
 
 def probe(module: AnsibleModule) -> dict[str, Any]:
-    """Return the module's result."""
+    """Check the units in `after`, after which the `services` (names or globs) will be ordered.
+
+    Returns:
+        The units that are not installed (`missing`), and each chain by which a unit is itself ordered after a service (`cycles`).
+    """
 
     def read(units: list[str]) -> dict[str, dict[str, str]]:
         return dict(zip(units, systemctl.show(module, ["LoadState", "After"], *units), strict=True))

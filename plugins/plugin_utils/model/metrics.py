@@ -33,7 +33,7 @@ class Exporter:
     packages: list[str]
     #: The path of its unit file, or of the drop-in for a packaged unit.
     file: str
-    #: Entries for the module probe_ownership.
+    #: Entries for the probe `probe_ownership`.
     claims: list[Entry]
     #: An entry for the module systemd_units.
     unit: Entry

@@ -1,6 +1,7 @@
 ---
 # The services, units, paths, ports and accounts that each role needs on a host. Preflight refuses to run if one of them belongs to
-# someone else. The module probe_ownership documents the keys. Paths with "celery-platform" in their name need no claim.
+# someone else. Paths with "celery-platform" in their name need no claim.
+# plugins/module_utils/probes/ownership.py documents the keys.
 __site_claims:
   redis:
     - service: "{{ __redis.service }}"
