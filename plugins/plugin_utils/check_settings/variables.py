@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import fnmatch
+import functools
 import re
 from collections.abc import Mapping
 from typing import Any
@@ -28,15 +29,20 @@ def names_in(value: Any) -> set[str]:
         return set().union(*map(names_in, value))
     if not isinstance(value, str) or not re.search("{[{%]", value):
         return set()
+    return set(_names_in_template(value))
+
+
+@functools.cache
+def _names_in_template(text: str) -> frozenset[str]:
     try:
-        template = jinja2.Environment(autoescape=True).parse(value)
+        template = jinja2.Environment(autoescape=True).parse(text)
     except jinja2.TemplateSyntaxError:
-        return set()
+        return frozenset()
     names = {node.name for node in template.find_all(jinja2.nodes.Name)}
     # A variable of another host is named by a string.
     strings = {node.value for node in template.find_all(jinja2.nodes.Const) if isinstance(node.value, str)}
-    attributes = {found[0] for found in REFERENCE.finditer(value)}
-    return names | (strings & all_options().keys()) | attributes
+    attributes = {found[0] for found in REFERENCE.finditer(text)}
+    return frozenset(names | (strings & all_options().keys()) | attributes)
 
 
 class HostVariables:
