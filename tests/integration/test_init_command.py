@@ -121,22 +121,31 @@ has_debians_python = pytest.mark.skipif(not MINORS, reason="needs Python 3.11 or
 
 
 @has_debians_python
-def test_printed_commands_remove_the_obstacles_and_keep_edits(tmp_path):
-    source = (
-        f"import os\n{APPLICATION}app.conf.update(task_default_queue={{'eu': 'billing'}}[os.environ['REGION']], task_serializer='pickle')\n"
-    )
-    shop = write(tmp_path / "shop", {"requirements.txt": "celery==5.7.0\n", "shop.py": source, ".env": "REGION=eu\nDB_HOST=db.invalid"})
-    assert "KeyError: 'REGION'" in init(shop, *LAB)[1]
-    main = shop / "celery-stack/inventory/group_vars/all/main.yml"
-    main.write_text(main.read_text().replace("celery_app_name: shop", "celery_app_name: store  # renamed"))
+def test_printed_commands_remove_the_obstacles_and_keep_edits_and_workers(tmp_path):
+    source = f"import os\n{APPLICATION}"
+    source += "app.conf.update(task_default_queue={'eu': 'billing'}[os.environ['REGION']], task_serializer='pickle')\n"
+    source += "assert os.environ.copy().get('LOCKS', '').startswith('redis://')\n"
+    files = {"requirements.txt": "celery==5.7.0\n", "shop.py": source, "Procfile": "w: celery -A shop worker -c9"}
+    shop = write(tmp_path / "shop", files | {".env": "REGION=eu\nDB_HOST=db.invalid"})
+    workers = "--worker=API_KEY=hunter2 celery -A shop worker -c4", "--worker=celery -A shop worker -Q pdf"
 
+    _, output = init(shop, *LAB, *workers)
+
+    assert ("KeyError: 'REGION'" in output, "shop.py:6: app.conf" in output) == (True, True), output
+    assert "hunter2" not in output + str(contents(shop))
+
+    main = shop / "celery-stack/inventory/group_vars/all/main.yml"
+    renamed = main.read_text().replace("celery_app_name: shop", "celery_app_name: store  # renamed")
+    main.write_text(renamed + "celery_app_cache_url_variables: [LOCKS]\n")
     (command,) = advice(follow(shop, "celery-stack init --env-file .env"))
     assert command == "celery-stack init --accept task_serializer"
     assert "Ready to deploy" in follow(shop, command)
 
     assert "celery_app_name: store  # renamed" in main.read_text()
-    first = yaml.safe_load(main.read_text())
-    assert (first["celery_app_queues"], first["celery_app_environment"]) == (["billing"], {"REGION": "eu"})
+    settings = yaml.safe_load(main.read_text())
+    assert (sorted(settings["celery_app_queues"]), settings["celery_app_environment"]) == (["billing", "pdf"], {"REGION": "eu"})
+    expected = [{"name": "default", "queues": ["billing"], "concurrency": 4}, {"name": "pdf", "queues": ["pdf"]}]
+    assert settings["celery_worker_list"] == expected
 
 
 @pytest.mark.parametrize("workers", ["", *slow_cases("app2")])
@@ -177,23 +186,6 @@ def test_application_without_tasks_is_not_called_ready(tmp_path):
 
     assert "Ready to deploy" not in output
     assert "Deploy only if it imports them when a worker starts" in " ".join(output.split()), output
-
-
-@has_debians_python
-def test_worker_commands_are_kept_and_the_application_gets_the_deploys_variables(tmp_path):
-    source = f"import os\n{APPLICATION}assert os.environ.copy().get('LOCKS', '').startswith('redis://')\n"
-    shop = write(tmp_path / "shop", {"requirements.txt": "celery==5.7.0\n", "shop.py": source, "Procfile": "w: celery -A shop worker -c9"})
-    workers = "--worker=API_KEY=hunter2 celery -A shop worker -c4", "--worker=celery -A shop worker -Q pdf"
-    _, output = init(shop, *LAB, *workers)
-    assert ("shop.py:6: assert" in output, "hunter2" in output + str(contents(shop))) == (True, False), output
-    main = shop / "celery-stack/inventory/group_vars/all/main.yml"
-    main.write_text(main.read_text() + "celery_app_cache_url_variables: [LOCKS]\n")
-
-    _, output = init(shop)
-
-    assert "Ready to deploy" in output, output
-    expected = [{"name": "default", "queues": ["celery"], "concurrency": 4}, {"name": "pdf", "queues": ["pdf"]}]
-    assert yaml.safe_load(main.read_text())["celery_worker_list"] == expected
 
 
 @pytest.mark.slow

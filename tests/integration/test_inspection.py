@@ -26,7 +26,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.q
 
 from support import REPOSITORY, preflight
 from support.build_site import write
-from support.targets import only_in_test_all
+from support.targets import only_in_test_all, slow_cases
 
 DJANGO = {
     "manage.py": "import os\nos.environ.setdefault('DJANGO_SETTINGS_MODULE', 'talks.settings')\n",
@@ -207,14 +207,6 @@ def test_configured_instance_is_preferred(tmp_path):
     assert found.questions == []
 
 
-def test_production_settings_and_static_files_are_found(tmp_path):
-    production = "INSTALLED_APPS = ['django.contrib.staticfiles']\nSTATIC_URL, STATIC_ROOT = '/static/', 'collected'\n"
-    found = inspect(tmp_path, DEVELOPMENT | {"shop/settings/production.py": production, "locale/de/LC_MESSAGES/django.po": ""})
-
-    assert found.settings["celery_app_environment"] == {"DJANGO_SETTINGS_MODULE": "shop.settings.production"}
-    assert found.settings["celery_app_build_commands"] == ["python -m django collectstatic --noinput", "python -m django compilemessages"]
-
-
 @pytest.mark.parametrize(
     ("files", "option", "problem"),
     [
@@ -326,7 +318,10 @@ def count():
 
 
 @pytest.mark.parametrize("is_lab", [False, True])
-def test_database_and_redis_are_recognized_without_django(tmp_path, is_lab):
+def test_database_and_redis_are_recognized_without_django(tmp_path, monkeypatch, is_lab):
+    # The operator's shell must not supply a variable.
+    monkeypatch.setenv("LIMIT", "5")
+
     found = inspect(tmp_path / "work", {"shop.py": SERVICES}, ["psycopg2"], is_lab=is_lab)
 
     expected = {"celery_app_check_database": True, "celery_app_cache_url_variables": ["REDIS_URL"], "celery_app_state_folders": ["logs"]}
@@ -345,9 +340,10 @@ def application(*lines):
 @pytest.mark.parametrize(
     "check",
     [
-        "if os.environ['SHOP_STAGE'] != 'live': raise RuntimeError('unknown stage')",
         "if os.getenv('SHOP_STAGE') != 'live': raise RuntimeError('shop.stage must be live')",
-        "assert os.environ['SHOP_STAGE'] == 'live'",
+        *slow_cases(
+            "if os.environ['SHOP_STAGE'] != 'live': raise RuntimeError('unknown stage')", "assert os.environ['SHOP_STAGE'] == 'live'"
+        ),
     ],
 )
 def test_rejected_placeholder_is_not_written(tmp_path, check):
@@ -372,12 +368,6 @@ def test_eager_switch_is_written_only_if_it_works(tmp_path, word, expected):
     assert found.settings.get("celery_app_environment") == expected
 
 
-def test_operators_shell_does_not_supply_variables(tmp_path, monkeypatch):
-    monkeypatch.setenv("SHOP_REGION", "eu")
-
-    assert "does not start without SHOP_REGION" in str(inspect(tmp_path, application("os.environ['SHOP_REGION']")).obstacles)
-
-
 def test_failure_is_reported_without_placeholders(tmp_path):
     lines = "os.getenv('SERVER_EMAIL')", "if os.environ['EMAIL_URL'] != 'smtp:': raise RuntimeError('Invalid email schema')"
     (obstacle,) = inspect(tmp_path, application(*lines), is_lab=True).obstacles
@@ -389,7 +379,10 @@ def test_failure_is_reported_without_placeholders(tmp_path):
 
 @pytest.mark.parametrize(
     ("name", "failure"),
-    [("FILTER", "raise OSError('libtiles')"), ("USAGE_CACHE", "raise OSError('libtiles')"), ("LOG_DIR", "open('/opt/libtiles', 'a')")],
+    [
+        ("USAGE_CACHE", "raise OSError('libtiles')"),
+        *slow_cases(("FILTER", "raise OSError('libtiles')"), ("LOG_DIR", "open('/opt/libtiles', 'a')")),
+    ],
 )
 def test_error_that_a_guess_provokes_does_not_replace_the_real_one(tmp_path, failure, name):
     lines = "os.environ['SECRET_KEY']", f"assert os.getenv('{name}', 'on') == 'on'", failure
@@ -411,8 +404,12 @@ def test_failure_has_its_root_cause_but_no_options_of_libraries(tmp_path):
     assert obstacle.text.endswith("the last one first: REGION, SHOP_ZONE")
 
 
-def test_handled_import_error_is_not_reported_as_the_root_cause(tmp_path):
-    files = application("try:\n    import optional_library\nexcept ImportError:\n    import missing_library")
+def test_subprocess_and_handled_import_error_do_not_hide_the_root_cause(tmp_path):
+    files = application(
+        "import subprocess",
+        "subprocess.run(['true'])",
+        "try:\n    import optional_library\nexcept ImportError:\n    import missing_library",
+    )
 
     (obstacle,) = inspect(tmp_path, files).obstacles
 
@@ -501,17 +498,6 @@ def test_settings_module_that_fails_is_neither_written_nor_replaced_with_develop
     assert "shop/settings/production.py:1: 1 / 0" in found.obstacles[0].text
 
 
-def test_nested_variables_are_recognized(tmp_path):
-    lines = "import redis", "os.environ['APP__DATABASE__URL'], redis.from_url(os.getenv('APP__REDIS__URL'))"
-    settings = inspect(tmp_path, application(*lines), ["psycopg2", "pgvector"], is_lab=True).settings
-
-    assert (settings["celery_app_cache_url_variables"], *settings["celery_app_secret_environment"]) == (
-        ["APP__REDIS__URL"],
-        "APP__DATABASE__URL",
-    )
-    assert settings["lab_postgresql_extensions"] == ["vector"]
-
-
 def test_cache_variable_is_supplied_although_the_error_does_not_name_it(tmp_path):
     lines = "import redis", "url, _ = os.getenv('REDIS_URL'), os.getenv('LOG_FILE')", "redis.from_url(url)"
     found = inspect(tmp_path, application(*lines))
@@ -552,15 +538,16 @@ def test_write_outside_the_sandbox_is_an_obstacle(tmp_path):
     )
 
 
-def test_directories_of_a_container_image_are_moved(tmp_path):
+def test_production_settings_are_found_and_directories_of_an_image_are_moved(tmp_path):
     settings = """import os
 INSTALLED_APPS, STATIC_URL = ['django.contrib.staticfiles'], '/static/'
 STATIC_ROOT, MEDIA_ROOT = os.getenv('STATIC_ROOT', '/home/shop/static'), '/home/shop/media'
 """
-    found = inspect(tmp_path, DEVELOPMENT | {"shop/settings/production.py": settings})
+    found = inspect(tmp_path, DEVELOPMENT | {"shop/settings/production.py": settings, "locale/de/LC_MESSAGES/django.po": ""})
 
-    assert found.settings["celery_app_environment"]["STATIC_ROOT"] == "/var/lib/celery/talks/static"
-    assert found.settings["celery_app_build_commands"] == ["python -m django collectstatic --noinput"]
+    expected = {"DJANGO_SETTINGS_MODULE": "shop.settings.production", "STATIC_ROOT": "/var/lib/celery/talks/static"}
+    assert found.settings["celery_app_environment"] == expected
+    assert found.settings["celery_app_build_commands"] == ["python -m django collectstatic --noinput", "python -m django compilemessages"]
     assert "MEDIA_ROOT is /home/shop/media, where tasks cannot write" in str(found.unchecked)
 
 
@@ -574,31 +561,23 @@ def test_everything_that_is_not_carried_over_is_listed(tmp_path):
     assert [part for part in (*expected, "variables set REDIS_HOST=VALUE") if part not in text] == []
 
 
-@pytest.mark.parametrize(
-    "code",
-    [
-        "import sentry_sdk\nsentry_sdk.init(dsn='')",
-        "import subprocess\nsubprocess.run(['true'])\nos.environb.get(b'SHOP_REGION')",
-    ],
-    ids=["sentry", "subprocess"],
-)
-def test_instrumentation_does_not_break_ordinary_code(tmp_path, code):
-    found = inspect(tmp_path, application(code))
+def test_lab_supplies_nested_variables_and_turns_sentry_off(tmp_path):
+    files = application(
+        "import redis, sentry_sdk, subprocess",
+        # The instrumentation must not break these ways of reading the environment.
+        "subprocess.run(['true']), os.environb.get(b'SHOP_REGION')",
+        "os.environ['APP__DATABASE__URL'], redis.from_url(os.getenv('APP__REDIS__URL'))",
+        "sentry_sdk.init(dsn=os.environ['SENTRY_DSN'])",
+    )
 
-    assert found.obstacles == []
-    assert "1, such as shop.mail" in str(found.summary)
+    found = inspect(tmp_path, files, ["psycopg2", "pgvector"], is_lab=True)
 
-
-def test_lab_turns_sentry_off_if_its_dsn_is_required(tmp_path):
-    found = inspect(tmp_path, application("import sentry_sdk", "sentry_sdk.init(dsn=os.environ['SENTRY_DSN'])"), is_lab=True)
-
-    assert (found.obstacles, found.settings["celery_app_environment"]) == ([], {"SENTRY_DSN": ""})
-
-
-def test_subprocess_does_not_hide_the_applications_error(tmp_path):
-    (obstacle,) = inspect(tmp_path, application("import subprocess", "subprocess.run(['true'])", "1 / 0")).obstacles
-
-    assert "ZeroDivisionError" in obstacle.text
+    assert (found.obstacles, "1, such as shop.mail" in str(found.summary)) == ([], True)
+    assert "could not record the variables" not in str(found.undecided)
+    assert found.settings["celery_app_environment"] == {"SENTRY_DSN": ""}
+    assert found.settings["celery_app_cache_url_variables"] == ["APP__REDIS__URL"]
+    assert list(found.settings["celery_app_secret_environment"]) == ["APP__DATABASE__URL"]
+    assert found.settings["lab_postgresql_extensions"] == ["vector"]
 
 
 def test_failure_to_describe_the_application_is_not_its_obstacle(tmp_path):

@@ -25,7 +25,7 @@ from support import REPOSITORY
 from support.build_site import BACKEND, UV, Site, borrow_pip, offline_site, project, write
 from support.private_server import PrivateServer, serve
 from support.strategies import strategy_settings
-from support.targets import only_in_test_all
+from support.targets import only_in_test_all, slow_cases
 
 REQUIREMENTS = "queue==5.5\n"
 
@@ -73,7 +73,7 @@ def edit(site: Site) -> None:
     write(site.source, {"shop.py": (site.source / "shop.py").read_text() + "x += 1\n"})
 
 
-@pytest.mark.parametrize("strategy", ["linear", "mitogen_linear"])
+@pytest.mark.parametrize("strategy", ["linear", *slow_cases("mitogen_linear")])
 def test_action_uploads_uv_only_for_the_first_installation(site: Site, absent: ManagedUv, strategy: str) -> None:
     tasks = []
     for number, requirements in enumerate([REQUIREMENTS, "queue==5.7\n"]):

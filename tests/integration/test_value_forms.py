@@ -13,6 +13,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.syntax.conta
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.syntax.sizes import native_size
 
 from support.preflight import Site, site
+from support.targets import slow_cases
 
 WORKER = {"name": "a", "queues": ["default"]}
 
@@ -70,7 +71,7 @@ def test_fraction_does_not_turn_a_limit_off() -> None:
     assert [native_size(size, "redis") for size in (0.5, "0.0001k")] == ["0.5", "0.0001k"]
 
 
-@pytest.mark.parametrize("size", ["512Mi", "2GB", "512m", "1.5 G", 2**30])
+@pytest.mark.parametrize("size", ["512Mi", "1.5 G", *slow_cases("2GB", "512m", 2**30)])
 def test_every_size_setting_accepts_common_units(tmp_path: Path, size: str | int) -> None:
     names = ("redis_maxmemory", "redis_cache_maxmemory", "rabbitmq_disk_free_limit", "prometheus_retention_size")
     groups = {group: ["one"] for group in ("redis", "rabbitmq", "monitoring", "celery_worker")}
