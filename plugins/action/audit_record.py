@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 from typing import Any
 
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.direct.action import AgentAction
@@ -12,18 +11,17 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import l
 
 
 class ActionModule(AgentAction):
-    """plugins/modules/audit_record.py documents the options."""
+    """plugins/modules/audit_record.py documents the action."""
 
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
         """Log the run now, and its outcome when it ends."""
         result: dict[str, Any] = super().run(tmp, task_vars) | {"changed": False}
-        _, arguments = self.validate_argument_spec({"operation": {"type": "str"}, "details": {"type": "str"}})
         if self._task.check_mode:
             return result
         Host(self, task_vars or {}).recheck()
-        record = lock_keeper.record_of_run(task_vars or {}, arguments)
-        # One run can record several operations, and hold the lock as well.
-        record["id"] += "-" + hashlib.sha256(f"{record['operation']}\n{record['details']}".encode()).hexdigest()[:8]
+        record = lock_keeper.record_of_run(task_vars or {}, {})
+        # The run may also take the lock, whose record has the plain ID.
+        record["id"] += "-log"
         keeper = lock_keeper.Keeper(self, task_vars or {}, record, locks=False)
         if keeper.file.exists():
             return result

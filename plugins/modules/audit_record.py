@@ -9,9 +9,6 @@ short_description: Record this run in a host's audit log without taking the depl
 description:
   - The record has the user, the machine or CI job, the time, the Git revision and the limit. The outcome is added when the run ends.
   - The task is never reported as a change, and does nothing in check mode. If the log cannot be written, it only warns.
-options:
-  operation: {description: The run's name in the audit log. Defaults to the make target or the playbook's file name., type: str}
-  details: {description: Additional text for the audit log. It is cut at 200 characters and must hold no secret., type: str}
 author: Celery Platform
 """
 

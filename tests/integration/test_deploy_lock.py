@@ -196,7 +196,7 @@ def test_run_stops_if_its_keeper_is_killed(site):
 @pytest.mark.slow
 def test_emergency_operation_and_check_mode_pass_a_held_lock(site):
     site.hold("ci")
-    record = {"celery_platform.stack.audit_record": {"operation": "pause"}}
+    record = {"celery_platform.stack.audit_record": None}
 
     assert site.run("ops", [record, CHANGE])[0] == 0
     assert site.run("auditor", [LOCK, record], "--check")[0] == 0
