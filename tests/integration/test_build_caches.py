@@ -13,6 +13,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils import contr
 
 from support.build_site import UV, borrow_pip, offline_site, project, write
 from support.private_server import serve
+from support.targets import slow_cases
 
 PAIR = "vision==1.0\nheadless==1.0\n"
 
@@ -77,7 +78,7 @@ def test_overlap_is_reported_if_only_uv_knows_the_index(site, monkeypatch):
     assert warning.startswith("The hosts may get different code: 'headless' and 'vision' both contain")
 
 
-@pytest.mark.parametrize("installer", ["auto", "path"])
+@pytest.mark.parametrize("installer", ["auto", *slow_cases("path")])
 def test_changed_file_on_the_index_is_fetched_again(site, installers, installer):
     site.server.lifetime = 600
     for state, queue in (("old", "5.5"), ("newer", "5.7")):

@@ -289,8 +289,10 @@ def set_own_settings(shop, monkeypatch, settings):
     "settings",
     [
         {"UV_DEFAULT_INDEX": "MIRROR"},
-        {"UV_EXCLUDE_NEWER": "2020-01-01", "UV_RESOLUTION": "lowest", "UV_NO_SOURCES": "1"},
-        {"config": 'exclude-newer = "7 days"', "xdg": 'prerelease = "allow"'},
+        *slow_cases(
+            {"UV_EXCLUDE_NEWER": "2020-01-01", "UV_RESOLUTION": "lowest", "UV_NO_SOURCES": "1"},
+            {"config": 'exclude-newer = "7 days"', "xdg": 'prerelease = "allow"'},
+        ),
     ],
 )
 def test_settings_of_the_operator_do_not_make_a_lock_file_stale(shop, monkeypatch, settings):
@@ -308,7 +310,7 @@ def test_settings_of_the_operator_do_not_make_a_lock_file_stale(shop, monkeypatc
     "options",
     [
         ["--exclude-newer=2020-01-01", "--resolution=lowest-direct", "--prerelease=allow", "--fork-strategy=fewest"],
-        ["--exclude-newer=7 days", "--exclude-newer-package=other=3 days", "--exclude-newer-package=more=2020-01-01"],
+        *slow_cases(["--exclude-newer=7 days", "--exclude-newer-package=other=3 days", "--exclude-newer-package=more=2020-01-01"]),
     ],
 )
 def test_options_of_the_author_do_not_make_a_lock_file_stale(shop, options):
