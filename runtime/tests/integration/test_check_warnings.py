@@ -66,8 +66,21 @@ def test_tasks_may_be_imported_in_a_worker_signal(site: Site, redis_url: str, si
     with site.worker("--without-mingle"):
         # The query of `celery-stack status`.
         reply = site.run("celery", "--app=celery_platform.worker:app", "inspect", "registered", "--json", "--timeout=5").stdout
+        cli(site, "round-trip", f"--worker={next(iter(json.loads(reply)))}")
     (names,) = json.loads(reply).values()
     assert [name for name in names if not name.startswith("celery_platform.")] == ["chores.tidy"]
+
+
+def test_started_worker_without_the_routed_tasks_fails_the_deploy(site: Site, redis_url: str) -> None:
+    receiver = "@signals.celeryd_init.connect\ndef start_error_reporting(**_): pass"
+    site.write(f"from celery import Celery, signals\napp = Celery('shop', task_routes={{'chores.tidy': 'default'}})\n{receiver}")
+    site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1")
+
+    with site.worker("--without-mingle", "--pool=solo", "--hostname=default@app"):
+        tested = cli(site, "round-trip", "--worker=default@app", "--answer", status=1)
+
+    assert "has no tasks, although its schedule or routes name these: chores.tidy" in tested.stderr
+    assert '"silent": ["default@app"]' in tested.stdout
 
 
 @pytest.mark.parametrize(("method", "note"), [("apply_entry", "a run is recorded after"), *slow_cases(("reserve", "overrides reserve"))])

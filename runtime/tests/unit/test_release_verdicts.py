@@ -114,3 +114,19 @@ def test_rejections_in_simulated_deploys(tmp_path, kind, rates, least, most):
     rejected = sum(is_rejected(tmp_path / str(number), kind(generator, *rates), seconds) for number in range(DEPLOYS))
     print(f"{rejected} of {DEPLOYS} releases were rejected")
     assert least <= rejected <= most
+
+
+def test_task_with_mostly_retried_errors_is_a_suspect(tmp_path):
+    run_recorder._ended.clear()
+    old = Recorder(tmp_path, "old", START)
+    for second in range(EARLIER_RUNS):
+        end_run(START + second)
+    old.flush(START)
+    new = Recorder(tmp_path, "new", START + EARLIER_RUNS)
+    for number in range(20):
+        end_run(START + EARLIER_RUNS + number, "KeyError" if number else "", is_retried=True)
+
+    trial = Trial({"one": new.summary([], False)}, "new", ["one"])
+
+    assert trial.regressions() == []
+    assert [(found["task"], found["errors"], found["runs"]) for found in trial.suspects()] == [("mail", 19, 20)]

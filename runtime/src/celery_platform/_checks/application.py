@@ -19,6 +19,7 @@ from celery_platform._beat import entries, scheduler_mixins
 from celery_platform._bootstrap import configuration, preload, setting_rules
 from celery_platform._brokers import app_routing, routing
 from celery_platform._core.constants import BUILT_IN_PREFIXES
+from celery_platform._core.text import printable
 from celery_platform._execution.time_limits import Limits
 from celery_platform.settings import Settings
 
@@ -69,8 +70,18 @@ def missing_tasks(app: Celery) -> list[str]:
     return missing + ["a pattern in task_routes"] * bool(patterns)
 
 
+def missing_tasks_error(settings: Settings, names: list[str]) -> str:
+    """Return the message for the result of `missing_tasks`."""
+    return (
+        f"{settings.application} has no tasks, although its schedule or routes name these: {printable(', '.join(names[:10]))}. "
+        "Workers would store them as dead letters. Make the application import its task modules, or correct "
+        "celery_app_application or DJANGO_SETTINGS_MODULE. If another service runs them, remove this application's hosts from the "
+        "group celery_worker."
+    )
+
+
 def has_worker_hooks(app: Celery) -> bool:
-    """Return whether the application runs code when a worker starts, which may import tasks. It is not run here: it may have effects."""
+    """Return whether the application runs code when a worker starts, which may import tasks. `round-trip` asks such a worker."""
     starts = (signals.celeryd_init, signals.worker_init, signals.celeryd_after_setup)
     receivers = [receiver() if isinstance(receiver, weakref.ref) else receiver for signal in starts for _, receiver in signal.receivers]
     hooks = filter(None, (*receivers, *app.steps["worker"], *app.steps["consumer"]))
@@ -80,7 +91,7 @@ def has_worker_hooks(app: Celery) -> bool:
 def likely_mistakes(app: Celery) -> Iterator[str]:
     """Yield warnings for an application that loads, but may not be ready for production."""
     if all(name.startswith(BUILT_IN_PREFIXES) for name in app.tasks):
-        unknown = ", unless it imports them when a worker starts, which was not checked" if has_worker_hooks(app) else ""
+        unknown = ", unless it imports them when a worker starts, which a deploy checks then" if has_worker_hooks(app) else ""
         advice = "Check that celery_app_application names the module that sets up Celery and imports the tasks"
         yield f"the application has no tasks{unknown}. {advice}."
     django = getattr(sys.modules.get("django.conf"), "settings", None)

@@ -61,18 +61,15 @@ class _Comparison:
             return Standing.PROVEN
         return own.standing
 
-    def _errors(self, is_patient: bool = False) -> int:
-        """Return the number of messages with an error. Errors that are retried count only while the task has no success.
-
-        With `is_patient`, they also do not count before the tested workers have had time for a first success.
-        """
+    def _conclusive_errors(self) -> int:
+        """Return the number of messages with an error. Errors that are retried count only if the task has had time and no success."""
         tally = self._tally
-        is_early = is_patient and any(worker.uptime < ERROR_PATIENCE for worker in self._tested)
+        is_early = any(worker.uptime < ERROR_PATIENCE for worker in self._tested)
         return min(tally.failed, tally.failed_messages) if tally.succeeded or is_early else tally.failed_messages
 
     def _mostly_fails(self) -> bool:
         tally = self._tally
-        return bool(self._working) and self._errors() > tally.succeeded and tally.tail.count("e") > len(tally.tail) / 2
+        return bool(self._working) and tally.failed_messages > tally.succeeded and tally.tail.count("e") > len(tally.tail) / 2
 
     def _lasting_errors(self) -> int:
         """Return the errors since the last success, if they began after the switch of the tested workers and have lasted."""
@@ -118,7 +115,10 @@ class _Comparison:
     def regression(self, min_errors: int = MIN_ERRORS, chance: float = CHANCE) -> dict[str, Any] | None:
         """Return how the release has broken the task, if it has. The hosts' checks require `errors`, `runs` and `error`."""
         tally, found = self._tally, {"task": self.name, "release": self._release}
-        errors = self._errors(is_patient=min_errors > 1) if self._mostly_fails() else 0
+        errors = 0
+        if self._mostly_fails():
+            # A suspicion needs no proof, so every message with an error counts.
+            errors = self._conclusive_errors() if min_errors > 1 else tally.failed_messages
         samples = ((errors, tally.succeeded), (self._lasting_errors(), 0))
         if any(self._exceeds_chance(*sample, min_errors, chance) for sample in samples) and not self._fails_in_previous_release():
             return found | {"errors": tally.errors, "runs": tally.errors + tally.succeeded, "error": tally.error}
@@ -165,7 +165,7 @@ class Trial:
         return [found for comparison in self._comparisons if (found := comparison.regression())]
 
     def suspects(self) -> list[dict[str, Any]]:
-        """Return the regressions, and the tasks that look broken but have had too few runs to count against the release."""
+        """Return the regressions, and the tasks that look broken, but whose errors are too few or will be retried."""
         return [found for comparison in self._comparisons if (found := comparison.regression() or comparison.regression(1, SUSPICION))]
 
     def patience(self) -> float:

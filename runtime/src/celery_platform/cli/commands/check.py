@@ -19,6 +19,7 @@ from celery_platform._checks.application import (
     has_worker_hooks,
     likely_mistakes,
     missing_tasks,
+    missing_tasks_error,
     outage_differences,
     time_zone_problem,
 )
@@ -206,12 +207,7 @@ def _included_tasks(app: Celery, include: Iterable[str], settings: Settings) -> 
             app.loader.import_task_module(module)
     # If an application has workers, the inventory makes them consume all its queues, so no other service can be meant to run the tasks.
     if pools.given_pools() != ["none"] and not has_worker_hooks(app) and (unknown := missing_tasks(app)):
-        raise click.ClickException(
-            f"{settings.application} has no tasks, although its schedule or routes name these: {printable(', '.join(unknown[:10]))}. "
-            "Workers would store them as dead letters. Make the application import its task modules, or correct "
-            "celery_app_application or DJANGO_SETTINGS_MODULE. If another service runs them, remove this application's hosts from the "
-            "group celery_worker."
-        )
+        raise click.ClickException(missing_tasks_error(settings, unknown))
     return [name for name in app.tasks if not name.startswith(BUILT_IN_PREFIXES)]
 
 

@@ -15,6 +15,7 @@ from kombu.exceptions import KombuError
 from celery_platform._brokers.errors import Blocked, Unconfirmed
 from celery_platform._brokers.pauses.model import Pause
 from celery_platform._brokers.rabbitmq.alarms import no_wait
+from celery_platform._core.constants import BUILT_IN_PREFIXES
 from celery_platform._core.masking import masker
 from celery_platform._core.text import printable
 from celery_platform._operations.pausing import known_pauses
@@ -28,6 +29,8 @@ if TYPE_CHECKING:
 
 #: Seconds to wait for the workers' figures. It passes only if a worker is stopped.
 _COMPARE_TIMEOUT = 2
+#: Seconds to wait for the names of the workers' tasks.
+_TASKS_TIMEOUT = 5
 
 
 class Unavailable(click.ClickException, PlatformError):
@@ -69,7 +72,8 @@ def round_trip(
         # A queue may have been paused in the meantime.
         if missing and (latest := known_pauses(app, settings)).keys() - pauses.keys():
             missing = _ping(app, settings, missing, bool(workers), timeout, latest)
-        verdict = _watch(app, workers, peers, watch) if peers and not missing else {}
+        undefined = _undefined_tasks(app, workers) if workers and not missing else []
+        verdict = _watch(app, workers, peers, watch) if peers and not (missing or undefined) else {}
     except Unavailable:
         raise
     except Exception as error:
@@ -78,13 +82,40 @@ def round_trip(
             raise Unavailable(f"The broker or the result backend cannot be reached: {cause}") from error
         raise click.ClickException(f"Cannot send the test task or read its result: {type(error).__name__}: {cause}") from error
     if answer:
-        print_answer({"silent": missing, "broken": []} | verdict)
+        print_answer({"silent": list(workers) if undefined else missing, "broken": []} | verdict)
     elif verdict:
         print_answer(verdict["broken"])
+    if undefined:
+        from celery_platform._checks.application import missing_tasks_error
+
+        raise click.ClickException(missing_tasks_error(settings, undefined))
     if missing:
         raise click.ClickException(f"No reply from {', '.join(missing)}")
     if verdict:
         raise click.exceptions.Exit(os.EX_DATAERR)
+
+
+@no_wait()
+def _undefined_tasks(app: Celery, workers: tuple[str, ...]) -> list[str]:
+    """Return the tasks that the schedule or the routes name, if the started workers have no task at all.
+
+    Only a started worker knows the tasks that the application imports in a signal or a bootstep.
+    """
+    from celery_platform._checks.application import missing_tasks
+
+    named = missing_tasks(app)
+    if not named:
+        return []
+    try:
+        replies = app.control.inspect(destination=list(workers), timeout=_TASKS_TIMEOUT).registered() or {}
+    except (Unconfirmed, Blocked):
+        replies = {}
+    if any(not name.startswith(BUILT_IN_PREFIXES) for names in replies.values() for name in names):
+        return []
+    if len(replies) < len(workers):
+        click.echo("Warning: Whether the workers have tasks was not checked, because not all of them replied.", err=True)
+        return []
+    return named
 
 
 @no_wait()
@@ -123,9 +154,8 @@ def _watch(app: Celery, workers: tuple[str, ...], peers: tuple[str, ...], second
         failures = f"has failed in {one['errors']} of {one['runs']} runs with {one['error']}"
         if blocked := one.get("blocked"):
             failures = f"{one['errors']} of its {one['runs']} runs took over {blocked['after']} s"
-        click.echo(
-            printable(f"Warning: {one['task']} worked before, and {failures}. These runs are too few to reject the release."), err=True
-        )
+        reason = "These runs are too few, or will be retried, so the release is not rejected"
+        click.echo(printable(f"Warning: {one['task']} worked before, and {failures}. {reason}."), err=True)
     return {}
 
 
