@@ -1,4 +1,4 @@
-"""Tests of chords whose parts end later than results are kept: real workers, results kept for a second."""
+"""Chords whose tasks finish far apart, run twice, or are replayed."""
 
 from __future__ import annotations
 
@@ -8,17 +8,21 @@ import re
 import pytest
 import redis
 from celery import chain, chord, group, signature
+from celery.app.task import Context
+from celery.canvas import Signature
 
-from support.sites import Site, wait_for
+from celery_platform._compat import extensions
+from celery_platform._results.redis_chords import ChordBackend
+from support.sites import Site, cli, wait_for
 from support.targets import only_in_test_all
 
 SHOP = """
 import json
 from celery import Celery
-from celery_platform._results import chords
+from celery_platform._results import redis_chords
 
 app = Celery("shop")
-chords.MAX_SEND_TIME = 1
+redis_chords.MAX_SEND_TIME = 1
 
 @app.task(name="part")
 def part(number):
@@ -59,10 +63,142 @@ def test_a_chord_waits_longer_than_results_are_kept_and_tells_when_it_is_dropped
         wait_for("the bodies", lambda: all((site.folder / name).exists() for name in ("late", "late and nested")))
         told = site.folder / "told"
         wait_for("that one is told", lambda: told.exists() and told.read_text())
+        wait_for("the dead letter", lambda: "its chord cannot complete" in site.log())
     assert json.loads((site.folder / "late").read_text()) == [1, 4]
     assert json.loads((site.folder / "late and nested").read_text()) == [[2, 3], 4]
     assert not (site.folder / "dropped").exists()
+    assert list(letters(site).values()) == ["chord-incomplete"]
     assert re.fullmatch(r"chord \S+ expired: its header tasks finished over 4 s apart, so body will not run\n", told.read_text())
     # That they are done is known for five minutes (claim).
     left = redis.Redis.from_url(f"{redis_url}/1")
     wait_for("nothing else that is left", lambda: all(key.endswith(b".c") for key in left.keys("*taskset*")))
+
+
+EXPORTS = """
+import os, uuid
+from celery import Celery
+
+app = Celery("shop")
+
+@app.task(name="export")
+def export(part):
+    if os.path.exists(f"broken-{part}"):
+        raise ConnectionError("the server is down")
+    return [part, uuid.uuid4().hex]
+
+@app.task(name="report")
+def report(parts):
+    with open("reports", "a") as file:
+        print(*(part for part, _ in parts), file=file)
+
+@app.task(name="errback")
+def errback(request, error, traceback):
+    with open("errbacks", "a") as file:
+        print(error, file=file)
+"""
+SEND = """
+from celery_platform.worker import app
+from celery import chord
+header = [app.signature("export", [part], task_id=part) for part in "ABC"]
+chord(header, app.signature("report", task_id="body").on_error(app.signature("errback"))).delay()
+"""
+FORGET_RESULT = """
+from celery_platform.worker import app
+app.backend.forget("A")
+"""
+SQLITE = """
+SECRET_KEY, INSTALLED_APPS = "test", ["django_celery_results"]
+DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "results.db", "OPTIONS": {"transaction_mode": "IMMEDIATE"}}}
+"""
+
+
+def lines(site, name):
+    path = site.folder / name
+    return path.read_text().splitlines() if path.exists() else []
+
+
+def letters(site):
+    return {letter["id"]: letter["reason"] for letter in json.loads(cli(site, "dead-letters", "list", "--json").stdout)}
+
+
+@pytest.fixture
+def failed_chord(request, site, redis_url):
+    """Run a worker, on which two of a chord's three tasks have failed. Their cause is repaired."""
+    site.write(EXPORTS)
+    site.set(broker_url=f"{redis_url}/0", key_prefix="shop:")
+    backends = {"redis": f"{redis_url}/1", "django": "django-db", "sqlalchemy": f"db+sqlite:///{site.folder}/results.db"}
+    site.set(result_backend=backends[request.param])
+    if request.param == "django":
+        (site.folder / "site_settings.py").write_text(SQLITE)
+        site.environment["DJANGO_SETTINGS_MODULE"] = "site_settings"
+        site.run("python", "-m", "django", "migrate")
+    site.run("python", "-c", "from celery_platform.worker import app; app.AsyncResult('creates the tables').state")
+    for part in "BC":
+        (site.folder / f"broken-{part}").touch()
+    site.run("python", "-c", SEND)
+    with site.worker("--concurrency=2", "--without-mingle"):
+        wait_for("the errback", lambda: lines(site, "errbacks"), why=site.log)
+        wait_for("the dead letters", lambda: site.log().count("stored as a dead letter") == 2, why=site.log)
+        for part in "BC":
+            (site.folder / f"broken-{part}").unlink()
+        yield
+
+
+@pytest.mark.parametrize("failed_chord", ["redis", "django", pytest.param("sqlalchemy", marks=pytest.mark.slow)], indirect=True)
+@pytest.mark.promise("A chord's failed tasks are replayed")
+def test_replay_completes_a_failed_chord(site, failed_chord):
+    cli(site, "dead-letters", "replay", "--all", "--yes")
+    wait_for("the body", lambda: "report[body] succeeded" in site.log(), why=site.log)
+
+    assert letters(site) == {}
+    assert lines(site, "reports") == ["A B C"]
+    assert len(lines(site, "errbacks")) == 1
+
+
+@pytest.mark.parametrize(
+    "failed_chord", ["redis", *(pytest.param(name, marks=pytest.mark.slow) for name in ("django", "sqlalchemy"))], indirect=True
+)
+def test_body_becomes_a_dead_letter_if_the_chord_has_lost_its_results(site, redis_url, failed_chord):
+    results = redis.Redis.from_url(f"{redis_url}/1")
+    for key in results.keys("*taskset*"):
+        results.delete(key)
+    site.run("python", "-c", FORGET_RESULT)
+
+    cli(site, "dead-letters", "replay", "--all", "--yes")
+    wait_for("the body's dead letter", lambda: site.log().count("its chord cannot complete") == 2, why=site.log)
+
+    assert letters(site) == {"body": "chord-incomplete"}
+    assert "Send the chord again" in cli(site, "dead-letters", "show", "body").stdout
+    assert "Send the chord again" in cli(site, "dead-letters", "replay", "body", status=1).stderr
+    assert lines(site, "reports") == []
+
+
+@pytest.mark.parametrize("is_ordered", [True, False])
+def test_repeated_run_is_counted_once_and_sends_a_body_that_its_first_run_lost(site, redis_url, monkeypatch, is_ordered):
+    site.write(EXPORTS)
+    site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1", key_prefix="shop:")
+    app = site.producer()
+    backend = extensions.subclass(type(app.backend), [ChordBackend])(app=app, url=f"{redis_url}/1")
+    backend._chord_zset = is_ordered
+    backend.set_chord_size("header", 2)
+    sent = []
+
+    def send(_, results):
+        sent.append(results)
+        if len(sent) == 1:
+            raise SystemExit
+
+    def finish(task_id, result):
+        request = Context(id=task_id, group="header", group_index="AB".index(task_id), chord=signature("report"))
+        backend.on_chord_part_return(request, "SUCCESS", result)
+
+    monkeypatch.setattr(Signature, "delay", send)
+    finish("A", "created")
+    finish("A", "existed")
+    assert sent == []
+    with pytest.raises(SystemExit):
+        finish("B", "created too")
+    for task_id in "ABB":
+        finish(task_id, "existed")
+
+    assert sent == [["created", "created too"]] * 2

@@ -11,17 +11,19 @@ from unittest.mock import Mock
 import click
 import pytest
 import redis
+from celery.app.task import Context
 from kombu import Connection
 
 from celery_platform._brokers.rabbitmq import held
 from celery_platform._brokers.redis.lua import Script
+from celery_platform._compat import extensions
 from celery_platform._dead_letters.redis_store import RedisStore
 from celery_platform._execution import prefetched
 from celery_platform._legacy import delay_cycles
 from celery_platform._operations import migration, plain_brokers, transfer
 from celery_platform._operations.plain_results import Results
 from celery_platform._resilience import hold_writer
-from celery_platform._results import chords
+from celery_platform._results.redis_chords import ChordBackend
 from celery_platform.settings import Settings
 from support.shop import letter, shop, store_of
 from support.waiting import wait_for
@@ -141,13 +143,13 @@ def test_returned_task_keeps_its_final_result(shop, redis_url, state, is_kept):
 
 
 @on_redis
-def test_chord_that_is_still_being_sent_keeps_its_results(shop):
-    backend = shop.producer().backend
-    backend.client.rpush(results := backend.get_key_for_group("group", ".j"), "result")
+def test_chord_that_is_still_being_sent_keeps_its_results(shop, redis_url):
+    app = shop.producer()
+    backend = extensions.subclass(type(app.backend), [ChordBackend])(app=app, url=f"{redis_url}/1")
 
-    chords.maintain_chord(backend, Mock(group="group"))
+    backend.on_chord_part_return(Context(id="first", group="group", chord=app.signature("body")), "SUCCESS", 1)
 
-    assert backend.client.llen(results) == 1
+    assert backend.client.zcard(backend.get_key_for_group("group", ".j")) == 1
 
 
 def test_purge_spares_the_held_tasks_of_other_queues(monkeypatch):

@@ -1,6 +1,7 @@
 """The states that a worker's main process stores, while PostgreSQL restarts or is read-only."""
 
 import json
+import re
 import signal
 import subprocess
 from contextlib import contextmanager
@@ -62,8 +63,29 @@ def parse(self, failures):
 
 @app.task(name="poll", bind=True, default_retry_delay=0)
 def poll(self):
-    if not self.request.retries:
+    self.update_state(state="PROGRESS")
+    if self.request.retries:
+        raise ValueError("the file is damaged")
+    try:
         raise self.retry()
+    finally:
+        while not os.path.exists("wake"):
+            time.sleep(0.05)
+
+@app.task(name="in_transaction", bind=True)
+def in_transaction(self):
+    from django.db import transaction
+    with transaction.atomic():
+        raise self.retry(countdown=3600)
+
+@app.task(name="charge")
+def charge():
+    if os.path.exists("charging"):
+        return "charged"
+    open("charging", "w").close()
+    while not os.path.exists("wake"):
+        time.sleep(0.05)
+    raise ValueError("already charged")
 
 @app.task(name="tracked", track_started=True)
 def tracked():
@@ -74,18 +96,6 @@ import django, sys; django.setup()
 from shop import app
 for id, state in (argument.split(":") for argument in sys.argv[1:]):
     app.backend.store_result(id, ValueError("of another run") if state in ("RETRY", "FAILURE") else {}, state)
-"""
-SLOW_FIRST_RUN = """
-from celery import current_task
-from celery.backends.base import Backend
-
-def pause(backend, seconds):
-    time.sleep(0.5)
-    while not current_task.request.retries and not os.path.exists("wake"):
-        open("sleeping", "w").close()
-        time.sleep(0.05)
-
-Backend._sleep = pause
 """
 #: Each cause of a write, with its state.
 WRITES = {
@@ -136,6 +146,16 @@ class Shop:
 
     def wait_for_log(self, text):
         wait_for(text, lambda: text in self.site.log(), why=lambda: self.site.log()[-6000:])
+
+    def wait_for_postponed_outcomes(self):
+        def is_empty():
+            tasks = json.loads(cli(self.site, "scheduled", "list", "--json").stdout)
+            log = self.site.log()
+            return not tasks and len(re.findall(r"store_outcome\[.*\] received", log)) == len(
+                re.findall(r"store_outcome\[.*\] succeeded", log)
+            )
+
+        wait_for("the postponed outcomes", is_empty, why=self.site.log)
 
     def run_another_task(self, id):
         self.wait_for_file(self.app.send_task("touch", task_id=id).id)
@@ -247,7 +267,7 @@ def test_each_write_replaces_a_connection_from_before_a_restart(shop):
             shop.app.control.revoke("unsent")
             shop.wait_for_states({"unsent": "REVOKED"})
 
-    assert "The result database is unavailable" not in shop.site.log()
+    assert "waits in the broker" not in shop.site.log()
 
 
 @pytest.mark.slow
@@ -266,7 +286,7 @@ def test_other_pools_store_a_discarded_task_when_the_database_is_back(shop, pool
 
 
 @pytest.mark.slow
-def test_deferred_state_fails_its_chord_and_calls_its_errback(shop):
+def test_postponed_state_fails_its_chord_and_calls_its_errback(shop):
     code = """
 import django; django.setup()
 from celery_platform.worker import app
@@ -286,19 +306,19 @@ app.send_task("crash_early", link_error=touch.si().set(task_id="errback"))
 
 
 @pytest.mark.slow
-def test_deferred_state_does_not_replace_a_success(shop):
+def test_postponed_state_does_not_replace_a_success(shop):
     with shop.worker():
         with shop.outage():
             shop.cause("expired", "first")
-            shop.wait_for_log("The result database is unavailable")
-        shop.wait_for_log("No more states are waiting")
+            shop.wait_for_log("waits in the broker")
+        shop.wait_for_postponed_outcomes()
 
     assert shop.states()["first"] == "SUCCESS"
 
 
 @pytest.mark.slow
-def test_deferred_state_replaces_only_older_states(shop):
-    newer = ["STARTED", "PROGRESS", "RETRY", "FAILURE"]
+def test_postponed_state_replaces_only_older_states(shop):
+    newer = ["FAILURE", "SUCCESS"]
     with shop.worker() as worker:
         shop.site.run("python", "-c", STORE, "older:STARTED")
         with shop.outage():
@@ -310,7 +330,7 @@ def test_deferred_state_replaces_only_older_states(shop):
             shop.site.run("python", "-c", STORE, *(f"{state}:{state}" for state in newer))
         finally:
             worker.send_signal(signal.SIGCONT)
-        shop.wait_for_log("No more states are waiting")
+        shop.wait_for_postponed_outcomes()
 
     assert shop.states().items() >= ({state: state for state in newer} | {"older": "REVOKED"}).items()
 
@@ -323,12 +343,11 @@ def test_read_only_database_is_an_outage(shop):
     with shop.worker():
         with shop.read_only():
             shop.cause("expired", "read-only-expired")
-            # More attempts than a write gets after other errors. django-celery-results makes three statements in each.
-            statements = 6 * (3 if shop.is_django else 1)
-            wait_for("the refused writes", lambda: log.read_text().count("'read-only-expired'") >= statements, why=shop.site.log)
+            shop.wait_for_log("'read-only-expired' waits in the broker")
             shop.app.send_task("reindex", task_id="returned")
-            # The first refusal is that of STARTED.
-            wait_for("the refused result", lambda: log.read_text().count("'returned'") > statements / 3, why=shop.site.log)
+            # The first refusal is that of STARTED. django-celery-results makes three statements for each.
+            statements = 3 if shop.is_django else 1
+            wait_for("the refused result", lambda: log.read_text().count("'returned'") > statements, why=shop.site.log)
         shop.cause("time_limit", "killed")
         shop.wait_for_states({"read-only-expired": "REVOKED", "returned": "SUCCESS", "killed": "FAILURE"})
 
@@ -339,27 +358,13 @@ def test_read_only_database_is_an_outage(shop):
 @pytest.mark.parametrize("shop", SETUPS[::2], indirect=True, ids="-".join)
 def test_task_that_returns_during_a_long_read_only_period_is_not_a_failure(shop):
     shop.configure(result_backend_max_retries=1)
-    with shop.worker(), shop.read_only():
-        shop.app.send_task("tracked", task_id="tracked")
-        shop.wait_for_log("stored as a dead letter")
+    with shop.worker():
+        with shop.read_only():
+            shop.app.send_task("tracked", task_id="tracked")
+            shop.wait_for_log("waits in the broker")
+        shop.wait_for_states({"tracked": "SUCCESS"})
 
-    assert shop.letters() == {"tracked": "result-not-stored"}
-
-
-@pytest.mark.slow
-def test_late_retry_state_does_not_replace_the_success_of_the_retry(shop):
-    # The first run repeats its write only after the second run has stored its result.
-    with (shop.site.folder / "shop.py").open("a") as file:
-        file.write(SLOW_FIRST_RUN)
-    with shop.worker("--concurrency=2"):
-        with shop.outage():
-            shop.app.send_task("poll", task_id="poll")
-            shop.wait_for_file("sleeping")
-        shop.wait_for_states({"poll": "SUCCESS"})
-        (shop.site.folder / "wake").touch()
-        shop.wait_for_log("poll[poll] retry")
-
-    assert shop.states()["poll"] == "SUCCESS"
+    assert shop.letters() == {}
 
 
 def test_refused_traceback_does_not_change_an_outcome(shop):
@@ -375,17 +380,6 @@ def test_refused_traceback_does_not_change_an_outcome(shop):
 
 
 @pytest.mark.slow
-def test_stopping_worker_logs_the_states_that_are_lost(shop):
-    with shop.worker() as worker, shop.outage():
-        shop.cause("expired", "lost")
-        shop.wait_for_log("The result database is unavailable")
-        worker.terminate()
-        worker.wait(60)
-
-    assert "Cannot store the REVOKED state of task 'lost': the worker is stopping" in shop.site.log()
-
-
-@pytest.mark.slow
 def test_permanent_error_is_logged_and_settles_the_message(shop):
     with shop.worker():
         shop.query("DROP TABLE django_celery_results_taskresult")
@@ -393,3 +387,27 @@ def test_permanent_error_is_logged_and_settles_the_message(shop):
         shop.run_another_task("after")
 
     assert shop.site.log().count("Cannot store the REVOKED state of task 'skipped': ProgrammingError") == 1
+
+
+def test_state_only_moves_forward(shop):
+    errback = shop.app.signature("touch", immutable=True, task_id="errback")
+    with shop.worker("--concurrency=3"):
+        shop.app.send_task("poll", task_id="poll")
+        shop.app.send_task("charge", task_id="charge", link_error=errback)
+        shop.wait_for_file("charging")
+        shop.app.send_task("charge", task_id="charge")
+        shop.app.send_task("in_transaction", task_id="in_transaction")
+        expected = {"poll": "FAILURE", "charge": "SUCCESS", "in_transaction": "RETRY"}
+        shop.wait_for_states(expected)
+
+        # The first runs end after the second runs.
+        (shop.site.folder / "wake").touch()
+        shop.wait_for_log("poll[poll] retry")
+        shop.wait_for_log("charge[charge] raised")
+        shop.run_another_task("after")
+        assert shop.states().items() >= expected.items()
+        assert not (shop.site.folder / "errback").exists()
+
+        # A later use of the same ID has its own outcome.
+        shop.app.send_task("parse", [2], task_id="charge")
+        shop.wait_for_states({"charge": "FAILURE"})

@@ -46,7 +46,7 @@ from celery_platform._control import scheduled_replies
 from celery_platform._core import layout, patching
 from celery_platform._dead_letters import redis_store
 from celery_platform._dead_letters.redis_store import RedisStore
-from celery_platform._results import chords
+from celery_platform._results import redis_chords
 from celery_platform.exceptions import BadSettings
 from celery_platform.settings import load_settings
 from support.brokers import lasting_redis
@@ -833,7 +833,7 @@ def test_the_role_allows_every_command_that_an_option_can_call(server: redis.Red
     known = {name.decode() for name in server.command_list()}
     theirs, ours = (
         (celery.backends.redis, kombu.transport.redis, redis.lock, redbeat.schedulers),
-        (chords, redis_store, consuming, failover, leases, lua, producing, qos, redis_transport, scheduling, scheduled_replies),
+        (redis_chords, redis_store, consuming, failover, leases, lua, producing, qos, redis_transport, scheduling, scheduled_replies),
     )
     modules = theirs + ours
     # Methods of redis-py's that are named as a command is.

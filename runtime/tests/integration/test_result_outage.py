@@ -86,22 +86,25 @@ def test_tasks_are_sent_and_their_results_arrive_later(site: Site, port: int, tm
 
 
 @pytest.mark.parametrize("pool", ["threads", *(pytest.param(pool, marks=only_in_test_all) for pool in ("prefork", "gevent", "solo"))])
-def test_only_the_failed_task_is_replayed(site: Site, port: int, pool: str) -> None:
+def test_outcomes_are_stored_by_the_next_worker_when_the_backend_is_back(site: Site, port: int, tmp_path: Path, pool: str) -> None:
     app = site.producer()
     app.backend.on_task_call = lambda *_: None
+    expected = {"retries": "RETRY", "returns": "SUCCESS", "fails": "FAILURE", "errback": "SUCCESS"}
     with site.worker(f"--pool={pool}", "--without-mingle"):
         for name in ("retries", "returns", "fails"):
-            app.send_task("shop.run", [name], task_id=name)
-        wait_for("the last dead letter", lambda: "[fails] from queue" in site.log(), why=site.log)
-    letters = json.loads(cli(site, "dead-letters", "list", "--json").stdout)
-    assert [(letter["id"], letter["reason"]) for letter in letters] == [("returns", "result-not-stored"), ("fails", "failed")]
-    assert letters[1]["error"] == "ValueError: no stock"
-    assert "has done its work" in cli(site, "task", "returns").stdout
+            app.send_task(
+                "shop.run", [name], task_id=name, link_error=app.signature("shop.run", ["errback"], immutable=True, task_id="errback")
+            )
+        wait_for("the dead letter", lambda: "[fails] from queue" in site.log(), why=site.log)
     assert (site.folder / "runs").read_text().split() == ["retries", "returns", "fails"]
-    with app.connection_for_read() as connection:
-        assert "Skipped 1 finished" in cli(site, "dead-letters", "replay", "--all", "--yes").stdout
-        cli(site, "dead-letters", "replay", "--all", "--yes", "--reason=result-not-stored")
-        assert [connection.default_channel.basic_get("default").headers["id"] for _ in letters] == ["fails", "returns"]
+
+    with lasting_redis(port, tmp_path), site.worker("--without-mingle"):
+        wait_for("the states", lambda: {name: app.backend.get_state(name) for name in expected} == expected, why=site.log)
+        assert app.backend.get_result("returns") == "returns"
+        assert repr(app.backend.get_result("fails")) == "ValueError('no stock')"
+
+    assert (site.folder / "runs").read_text().split() == ["retries", "returns", "fails", "errback"]
+    assert [letter["id"] for letter in json.loads(cli(site, "dead-letters", "list", "--json").stdout)] == ["fails"]
 
 
 @pytest.mark.parametrize("port", ["redis"], indirect=True)

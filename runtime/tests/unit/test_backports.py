@@ -9,7 +9,7 @@ from kombu import Exchange, Queue
 from redis.exceptions import ConnectionError, ResponseError
 
 from celery_platform._compat import celery54_delays
-from celery_platform._results import chords, retries
+from celery_platform._results import redis_chords, retries
 
 
 @pytest.mark.parametrize(("kind", "delayed"), [("topic", True), ("direct", False)])
@@ -38,15 +38,6 @@ def test_retry_settings_of_the_application_are_kept(own, expected):
 
 def test_chords_are_extended_once_per_process():
     app = Celery(backend="redis://127.0.0.1:1", set_as_current=False)
-    chords.install()
-    chords.install()
-    assert type(app.backend).__mro__.count(chords.ChordBackend) == 1
-
-
-@pytest.mark.parametrize("result_expires", [None, 7200])
-def test_chord_counters_never_expire_before_results(result_expires):
-    app = Celery(backend="redis://127.0.0.1:1", set_as_current=False)
-    app.conf.update(result_expires=result_expires, result_chord_expires=3600)
-    # Without a client, any attempt to change an expiry raises.
-    app.backend.client = None
-    assert chords.extend_counters(app.backend, "group") is None
+    redis_chords.install()
+    redis_chords.install()
+    assert type(app.backend).__mro__.count(redis_chords.ChordBackend) == 1

@@ -10,7 +10,7 @@ from celery_platform._brokers.redis import failover
 from celery_platform._brokers.redis import transport as redis_transport
 from celery_platform._compat import backports
 from celery_platform._execution import coroutines
-from celery_platform._results import chords, redis_backend, reuse
+from celery_platform._results import chords, database_chords, redis_backend, redis_chords, reuse
 from celery_platform._serialization import encryption, other_serializers
 from celery_platform.settings import Settings
 
@@ -37,7 +37,9 @@ def install_client(app: Celery, settings: Settings) -> None:
     other_brokers.install(app, settings)
     other_serializers.install(app, settings)
     encryption.install(app, settings)
-    chords.install()
+    chords.install(app, settings)
+    redis_chords.install()
+    database_chords.install()
     redis_backend.install()
     reuse.install(app)
     if settings.coalesce:

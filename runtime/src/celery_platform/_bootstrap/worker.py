@@ -37,7 +37,7 @@ from celery_platform._execution import (
 from celery_platform._observability import alerts, delay_probes, event_receivers, run_recorder, stacks, task_events, telemetry
 from celery_platform._observability.logs import destinations, printing, records
 from celery_platform._resilience import protection
-from celery_platform._results import conditional, deferred, late_writes, retries, started, unstored
+from celery_platform._results import conditional, continuations, ordering, retries, started, storing, unstored
 from celery_platform._serialization import compression
 from celery_platform.settings import Settings, load_settings
 
@@ -117,8 +117,9 @@ def _install_execution(app: Celery, settings: Settings) -> None:
     protection.install(app, settings)
     conditional.install(app)
     unstored.install()
-    late_writes.install()
-    deferred.install(app)
+    ordering.install()
+    storing.install(app)
+    continuations.install(app)
     started.install(app, settings)
     # After started, so that the first task of a thread does not wait for the backend to store STARTED.
     retries.install(app)

@@ -145,6 +145,11 @@ def is_out_of_memory(reply: object) -> bool:
     )
 
 
+def is_full(error: BaseException) -> bool:
+    """Return whether a publish failed because Redis is full."""
+    return any(is_out_of_memory(cause) for cause in _causes(error))
+
+
 def is_transient_write_error(error: Exception) -> bool:
     """Return whether Redis refused a write only temporarily.
 

@@ -31,6 +31,8 @@ DEAD_LETTERS = layout.DEAD_LETTERS
 EVENT_EXCHANGE, TASK_SENT_KEY = layout.EVENTS, "task.sent"
 #: The name of a task that every worker has. It accepts and ignores any arguments.
 PING = layout.PING
+#: The name of the task that stores an outcome after an outage of the result backend.
+STORE_OUTCOME = "celery_platform.store_outcome"
 
 #: The namespace of the producers' remote control mailbox, and its reply exchange.
 PRODUCER_NAMESPACE = layout.PRODUCER_NAMESPACE

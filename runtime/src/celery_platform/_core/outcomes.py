@@ -21,6 +21,8 @@ FAILED, REJECTED, WORKER_LOST, TIME_LIMIT = "failed", "rejected", "worker-lost",
 EXPECTED = "expected"
 #: The task returned, but the result backend was unavailable or refused its result. A replay would repeat its work.
 RESULT_NOT_STORED = "result-not-stored"
+#: The reason of the dead letter for the body of a chord that no replay can complete.
+CHORD_INCOMPLETE = "chord-incomplete"
 #: The message of the `Ignore` that `Task.replace` raises.
 REPLACED = "Replaced by new task"
 

@@ -274,7 +274,8 @@ FORMAT_RECORD = Patch(
 FORMAT_EXCEPTION = Patch("logging:Formatter.formatException", "Does the same for formatters that replace `format`, as JSON formatters do.")
 TASK_RETRY = Patch(
     "celery.app.task:Task.retry",
-    "When a task's retries are used up, Celery's error quotes its arguments. They would reach logs, events and alerts.",
+    "When a task's retries are used up, Celery's error quotes its arguments. They would reach logs, events and alerts. Celery also "
+    "stores the state RETRY only after it has sent the retry, when it can replace the result of the next run.",
 )
 REDIS_PIPELINE_ERROR = Patch(
     "redis.client:Pipeline.annotate_exception",

@@ -14,7 +14,7 @@ from typing import Any
 from celery_platform.exceptions import UnsupportedVersion
 
 #: The process-wide patches that have been applied.
-applied: set[Patch] = set()
+applied: set[tuple[Patch, str]] = set()
 _MISSING = object()
 
 
@@ -61,19 +61,21 @@ class Patch:
         require(owner, name)
         return owner, name
 
-    def apply(self, replace: Callable[[Any], Any]) -> None:
+    def apply(self, replace: Callable[[Any], Any], purpose: str = "") -> None:
         """Replace the target with `replace(original)`, unless that was done before or this version does not need it.
+
+        A target that several modules wrap is replaced once for each `purpose`.
 
         Raises:
             UnsupportedVersion: if the target does not exist.
         """
-        if self in applied or not self.is_needed:
+        if (self, purpose) in applied or not self.is_needed:
             return
         owner, name = self.require()
         replacement = replace(inspect.getattr_static(owner, name, None))
         for holder in (owner, *(sys.modules[module] for module in self.imported_by if module in sys.modules)):
             setattr(holder, name, replacement)
-        applied.add(self)
+        applied.add((self, purpose))
 
     def set(self, instance: object, replacement: object) -> None:
         """Replace the target on one object.

@@ -22,7 +22,7 @@ from celery_platform._brokers.errors import is_too_large
 from celery_platform._core import layout
 from celery_platform._core.constants import DEAD_LETTERS
 from celery_platform._core.messages import BROKER_HISTORY, MALFORMED_ERRORS, MAX_NUMBER, is_plain, storable
-from celery_platform._core.outcomes import EXPECTED, FAILED, REJECTED, RESULT_NOT_STORED, TIME_LIMIT, WORKER_LOST
+from celery_platform._core.outcomes import CHORD_INCOMPLETE, EXPECTED, FAILED, REJECTED, RESULT_NOT_STORED, TIME_LIMIT, WORKER_LOST
 
 if TYPE_CHECKING:
     from kombu.message import Message
@@ -53,6 +53,7 @@ REASONS = (
     WORKER_LOST,
     TIME_LIMIT,
     RESULT_NOT_STORED,
+    CHORD_INCOMPLETE,
     UNKNOWN_TASK,
     UNDECODABLE,
     INVALID,

@@ -16,6 +16,7 @@ from kombu.utils import json
 from celery_platform._brokers import broadcast
 from celery_platform._brokers.routing import DIRECT_SUFFIX
 from celery_platform._core.messages import MAX_ERROR_LENGTH, MAX_TRACEBACK_LENGTH, shortened, storable, validate_fields
+from celery_platform._core.outcomes import CHORD_INCOMPLETE
 from celery_platform._dead_letters.model import (
     LETTER_SCHEMA,
     ORIGINAL_SCHEMA,
@@ -107,6 +108,9 @@ class DocumentStore:
     def _replayable(self, letter: DeadLetter) -> bool:
         if letter.reason == UNREADABLE_LETTER:
             logger.error("Cannot replay dead letter %r because it is unreadable, so it remains stored.", letter.id)
+            return False
+        if letter.reason == CHORD_INCOMPLETE:
+            logger.error("Cannot replay dead letter %r, because its chord cannot complete. Send the chord again.", letter.id)
             return False
         to_workers = letter.original.exchange == broadcast.EXCHANGE or letter.original.queue.endswith(DIRECT_SUFFIX)
         if letter.original.queue not in self.app.amqp.queues and not to_workers:

@@ -128,6 +128,9 @@ class CountedRequest(Request):
             # A worker republished the message, possibly at the task's own request. The task may read this flag, as
             # worker_deduplicate_successful_tasks does.
             self._delivery_info["redelivered"] = True
+        elif SINCE_HEADER in self._request_dict:
+            # Read by _results/chords.py.
+            self._delivery_info["replayed"] = True
         # The first redelivery has no such header. Assume that the broker waited as long as it can before redelivering.
         self.since = float(self._request_dict.pop(SINCE_HEADER, self.received - 2 * self.consumer.visibility_timeout))
         # Removed from the task's headers, so that a retry starts a new count.

@@ -26,7 +26,7 @@ from celery.worker import state
 from celery.worker.request import Request
 
 from celery_platform._core import monkey, outcomes, run_records
-from celery_platform._core.constants import PING
+from celery_platform._core.constants import PING, STORE_OUTCOME
 from celery_platform._core.outcomes import Outcome, Verdict
 from celery_platform._core.run_records import HOUR, MAX_TEXT, MINUTE, TAIL, Period, Tallies, Tally, bucket, text
 from celery_platform._observability import run_files, run_summary
@@ -36,6 +36,9 @@ from celery_platform.settings import Settings
 
 if TYPE_CHECKING:
     from celery.worker import WorkController
+
+#: The tasks of this package, which say nothing about a release.
+UNRECORDED = (PING, STORE_OUTCOME)
 
 logger = logging.getLogger("celery_platform.runs")
 
@@ -163,7 +166,7 @@ class Recorder:
                 self.lost += name not in self.failing
             elif reason != outcomes.TIME_LIMIT:
                 self.completed += 1
-            if name != PING:
+            if name not in UNRECORDED:
                 _add(tasks.of(name), run, name in self._succeeded)
                 if run[1] is Outcome.SUCCESS:
                     self._succeeded.add(name)
@@ -179,7 +182,7 @@ class Recorder:
         now, ages = time.monotonic(), dict[str, list[float]]()
         # Another thread may change the set meanwhile. The next call then catches up.
         with suppress(RuntimeError):
-            keys = [(one.name[:MAX_TEXT], id(one), one.time_start) for one in list(state.active_requests) if one.name != PING]
+            keys = [(one.name[:MAX_TEXT], id(one), one.time_start) for one in list(state.active_requests) if one.name not in UNRECORDED]
             self._running = {key: self._running.get(key, now) for key in keys}
         for (name, _, _), since in self._running.items():
             ages.setdefault(name, []).append(round(now - since, 1))

@@ -1,1 +1,1 @@
-"""Extensions of the result backends: retries, failover, chord expiry and the STARTED state."""
+"""Extensions of the result backends: chords, the order of states, outages and the STARTED state."""

@@ -99,7 +99,7 @@ class ConditionalBackend(RedisBackend):
         stored = self._run(key, value, expires, self._written[1] if self._written[0] == key else b"") if is_small else False
         if stored is not None:
             current = (self.decode_result(stored) if stored else self._get_task_meta_for(task_id))["status"]
-            if current == states.SUCCESS or (state == states.RETRY and stored and self._is_overtaken(key, current)):
+            if current == states.SUCCESS:
                 return result
             if not stored or self._run(key, value, expires) is False:
                 try:
@@ -109,11 +109,6 @@ class ConditionalBackend(RedisBackend):
         if is_small and state != states.SUCCESS:
             self._written = key, value
         return result
-
-    def _is_overtaken(self, key: bytes, current: str) -> bool:
-        """Return whether another run has replaced this run's STARTED. Celery sends a retry before it stores RETRY, which can come last."""
-        has_started = self._written[0] == key and self.decode_result(self._written[1])["status"] == states.STARTED
-        return has_started and current in (states.STARTED, states.RETRY, states.FAILURE)
 
     def _encode_state(self, task_id: str, result: Any, state: str, traceback: Any, request: Any) -> Any:
         meta = self._get_result_meta(result=result, state=state, traceback=traceback, request=request)

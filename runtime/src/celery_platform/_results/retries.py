@@ -11,9 +11,12 @@ from typing import TYPE_CHECKING, Any
 
 from celery import Celery, Task, signals
 from celery.backends.redis import RedisBackend
-from celery.exceptions import BackendError
+from celery.exceptions import BackendError, SoftTimeLimitExceeded
+from kombu.exceptions import OperationalError
+from redis.exceptions import ConnectionError as RedisConnectionError
+from redis.exceptions import TimeoutError as RedisTimeoutError
 
-from celery_platform._brokers.errors import is_transient_write_error
+from celery_platform._brokers.errors import is_full, is_out_of_memory, is_permanent, is_too_large, is_transient_write_error
 from celery_platform._compat.conf import is_set
 from celery_platform._core import patches
 from celery_platform._core.context import assigned
@@ -77,6 +80,21 @@ def _is_unavailable(backend: Backend, is_safe_to_retry: Callable[[Exception], bo
         return isinstance(error, backend.connection_errors) or is_safe_to_retry(error)
     backend.client.connection_pool.disconnect()
     return True
+
+
+def is_outage(backend: Backend, error: Exception) -> bool:
+    """Return whether an error means that the result backend or the broker is unavailable. A refusal, as by a full Redis, is no outage."""
+    error = _unwrapped(error)
+    if isinstance(error, SoftTimeLimitExceeded):
+        # It has interrupted the wait for a server.
+        return True
+    if isinstance(error, OperationalError):
+        return not (is_permanent(error) or is_too_large(error) or is_full(error))
+    if isinstance(backend, RedisBackend):
+        if is_out_of_memory(error):
+            return False
+        return is_transient_write_error(error) or isinstance(error, RedisConnectionError | RedisTimeoutError)
+    return has_lost_database(backend, error)
 
 
 def has_lost_database(backend: Backend, error: Exception) -> bool:

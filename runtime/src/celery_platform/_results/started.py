@@ -13,13 +13,13 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 from celery import Celery, Task, signals, states
-from celery.app import trace
 from celery.app.task import Context
 
 from celery_platform._compat import early_binding
 from celery_platform._core import task_signals
 from celery_platform._core.outcomes import REPLACED
 from celery_platform._results.conditional import ConditionalBackend
+from celery_platform._results.ordering import ignores_result
 from celery_platform._results.retries import no_retries
 from celery_platform.settings import Settings
 
@@ -42,7 +42,7 @@ def install(app: Celery, settings: Settings) -> None:
                 names.add(task.name)
 
     def store(task: Task, task_id: str, **_: object) -> None:
-        if task.name in names and not task.request.is_eager and not _ignores_result(task):
+        if task.name in names and not task.request.is_eager and not ignores_result(task):
             _store_started(task, task_id)
 
     def withdraw(task: Task, task_id: str, state: str | None = None, retval: object = None, **_: object) -> None:
@@ -55,12 +55,6 @@ def install(app: Celery, settings: Settings) -> None:
     signals.task_postrun.connect(withdraw, weak=False)
 
 
-def _ignores_result(task: Task) -> bool:
-    # Older versions of Celery disregard a call's `ignore_result` option here.
-    resolve = getattr(trace, "get_actual_ignore_result", None)
-    return bool(resolve(task, task.request) if resolve else task.ignore_result)
-
-
 def _store_started(task: Task, task_id: str) -> None:
     try:
         backend, request = task.backend, task.request
@@ -69,7 +63,7 @@ def _store_started(task: Task, task_id: str) -> None:
             return
         # Neither the read, unlike get_state(), nor the write is retried, so the task does not wait for a backend that is down.
         earlier = backend._get_task_meta_for(task_id)
-        if earlier["status"] in states.ALL_STATES:
+        if earlier["status"] in states.ALL_STATES and earlier["status"] != states.SUCCESS:
             with no_retries():
                 backend.store_result(task_id, _process(task), states.STARTED, request=request)
             _earlier[request] = earlier

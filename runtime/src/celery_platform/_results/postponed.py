@@ -1,0 +1,115 @@
+"""An outcome that waits in the broker while the result backend is unavailable, as a task with a countdown."""
+
+from __future__ import annotations
+
+import base64
+import time
+from dataclasses import dataclass, field
+from typing import Any
+
+from celery import Celery, states
+from celery.app.task import Context
+from celery.backends.base import Backend
+from celery.result import result_from_tuple
+from kombu.exceptions import EncodeError
+from kombu.utils.encoding import ensure_bytes
+
+from celery_platform._core.constants import STORE_OUTCOME
+from celery_platform._results import ordering
+from celery_platform._serialization.keyring import RESULT, bound_to
+
+#: The least and the most seconds between two attempts to store an outcome.
+MIN_DELAY, MAX_DELAY = 2, 60
+#: The attributes of a request that result backends, chords and errbacks read.
+REQUEST_FIELDS = (
+    *("id", "task", "argsrepr", "kwargsrepr", "retries", "hostname", "delivery_info", "ignore_result", "periodic_task_name"),
+    *("root_id", "parent_id", "correlation_id", "group", "group_index", "chord", "chain", "errbacks", "stamps", "stamped_headers"),
+)
+#: Further attributes, into which a task may have put values that cannot be serialized.
+OPTIONAL_FIELDS = ("args", "kwargs", "headers", "meta")
+
+
+@dataclass
+class Outcome:
+    """A call of one of the backend's `mark_as_*` methods.
+
+    Attributes:
+        value: The result, the exception, or the reason of a revocation.
+        options: The call's other arguments.
+        since: See `ordering.began`.
+        due: The Unix time of the call.
+        is_late: Whether the outcome has waited in the broker.
+    """
+
+    state: str
+    task_id: str
+    value: Any
+    request: Any
+    options: dict[str, Any]
+    since: float = 0
+    due: float = field(default_factory=time.time)
+    is_late: bool = False
+
+    @classmethod
+    def of(cls, state: str, task_id: str, value: Any, request: Any, **options: Any) -> Outcome:
+        """Return the outcome of a call that is made now."""
+        return cls(state, task_id, value, request, options, since=ordering.began(request))
+
+    @classmethod
+    def received(cls, backend: Backend, document: dict[str, Any]) -> Outcome:
+        """Return the outcome in the argument of a message that `postpone` has sent."""
+        with bound_to(RESULT, document["id"]):
+            value = backend.decode(base64.b64decode(document["value"]))
+        if document["state"] in (states.FAILURE, states.RETRY):
+            value = backend.exception_to_python(value)
+        request = None
+        if document["request"] is not None:
+            request = Context(document["request"])
+            for child in document["children"]:
+                request.children.append(result_from_tuple(child, app=backend.app))
+        return cls(document["state"], document["id"], value, request, document["options"], document["since"], document["due"], is_late=True)
+
+    def postpone(self, backend: Backend) -> None:
+        """Send the outcome to a worker of this worker's queues. Raises the errors of `send_task`."""
+        try:
+            self._send(backend, (*REQUEST_FIELDS, *OPTIONAL_FIELDS))
+        except EncodeError:
+            self._send(backend, REQUEST_FIELDS)
+
+    def _send(self, backend: Backend, fields: tuple[str, ...]) -> None:
+        with bound_to(RESULT, self.task_id):
+            value = backend.encode(backend.encode_result(self.value, self.state))
+        request = None
+        if self.request is not None:
+            request = {name: getattr(self.request, name) for name in fields if hasattr(self.request, name)}
+        document = {
+            "state": self.state,
+            "id": self.task_id,
+            "value": base64.b64encode(ensure_bytes(value)).decode(),
+            "request": request,
+            "children": [child.as_tuple() for child in getattr(self.request, "children", None) or ()],
+            "options": self.options,
+            "since": self.since,
+            "due": self.due,
+        }
+        # The longer an outage has lasted, the less often it is probed.
+        delay = min(MAX_DELAY, max(MIN_DELAY, (time.time() - self.due) / 60))
+        backend.app.send_task(
+            STORE_OUTCOME,
+            [document],
+            queue=_own_queue(backend.app, self.request),
+            countdown=delay,
+            ignore_result=True,
+            add_to_parent=False,
+            # Logs and events must not show the task's arguments and result.
+            argsrepr=repr((self.task_id, self.state)),
+        )
+
+
+def _own_queue(app: Celery, request: Any) -> str:
+    """Return a queue that this worker reads, if possible the request's."""
+    queues = [name for name, queue in app.amqp.queues.consume_from.items() if queue.exchange.type != "fanout" and not queue.auto_delete]
+    delivery = getattr(request, "delivery_info", None) or {}
+    if delivery.get("routing_key") in queues:
+        return str(delivery["routing_key"])
+    return str(queues[0] if queues else app.conf.task_default_queue)
