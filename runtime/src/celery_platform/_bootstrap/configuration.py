@@ -157,6 +157,7 @@ def apply(app: Celery, settings: Settings) -> list[Choice]:
     # These stay as the application wrote them (app_routing.py).
     unset += ["task_routes"] if application_value(app, "task_queues") is None else ["task_routes", "task_queues"]
     put(app, {choice.name: choice.value for choice in choices if choice.name not in unset})
+    conf.ignore_url_variables(app)
     early_binding.clear_caches(app)
     _choices[app] = choices
     return choices

@@ -6,14 +6,17 @@ import logging
 import os
 import sys
 import threading
-from collections.abc import Iterator
+import traceback
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from importlib import import_module
+from itertools import islice, pairwise
 from typing import Any
 from weakref import WeakSet
 
 from celery import Celery
+from celery.app import backends
 from celery.app.base import PendingConfiguration
 from celery.app.utils import Settings as CelerySettings
 from celery.loaders.app import AppLoader
@@ -21,11 +24,12 @@ from celery.utils.dispatch import Signal
 from kombu import pools
 
 from celery_platform._beat import producer_access
-from celery_platform._bootstrap import discovery, startup
+from celery_platform._bootstrap import discovery, importing, startup
 from celery_platform._bootstrap.configuration import apply, with_application_values
 from celery_platform._brokers import other_brokers
 from celery_platform._brokers.options import RECONNECT_BACKOFF, RESULT_RETRY_POLICY, clear_url_variables
-from celery_platform._compat.conf import put
+from celery_platform._compat import extensions
+from celery_platform._compat.conf import WithoutVariables, put
 from celery_platform._control import producer_control
 from celery_platform._core import patches
 from celery_platform._serialization import compression, encryption
@@ -36,6 +40,8 @@ logger = logging.getLogger("celery_platform.configuration")
 #: The default of `publish_timeout` for producers, in seconds. A user's request waits for the publish, and web servers time out after 30
 #: seconds (gunicorn's `timeout`). A failover takes 6 to 20 seconds.
 PUBLISH_TIMEOUT = 10
+#: The stack frames between `Celery._get_backend` and the search for a backend class, with room for other wrappers.
+LOOKUP_DEPTH = 8
 
 # Celery imports this module with the application, which may define further tasks afterwards.
 discovery.prepare_import()
@@ -63,8 +69,12 @@ class Loader(AppLoader):
             patches.PRODUCER_CONF.set_class(self.app._conf, PendingSettings)
         return super().conf
 
+    def backend_factory(self) -> Callable[..., Any] | None:
+        """Replace the class of `app.backend`. This is the first hook after Celery has read the backend's URL from the environment."""
+        return _create_backend if _is_for_own_backend() else None
 
-class PendingSettings(CelerySettings):
+
+class PendingSettings(WithoutVariables):
     """A configuration that is not overridden yet. A thread that read it would open lasting connections to the application's own broker."""
 
     def __getitem__(self, name: str) -> Any:
@@ -87,8 +97,21 @@ class AfterConfigure(Signal):
                 clear_url_variables()
             else:
                 configure(sender)
-        patches.PRODUCER_CONF.set_class(sender._conf, CelerySettings)
+        patches.PRODUCER_CONF.set_class(sender._conf, WithoutVariables)
         return super().send(sender, **arguments)
+
+
+def _is_for_own_backend() -> bool:
+    """Return whether Celery is creating `app.backend`. An application may also look up further backends."""
+    names = [frame.f_code.co_qualname for frame, _ in islice(traceback.walk_stack(sys._getframe()), LOOKUP_DEPTH)]
+    return ("by_url", "Celery._get_backend") in pairwise(names)
+
+
+def _create_backend(app: Celery, url: str | None) -> Any:
+    """Create the backend of the finished configuration. `url` may come from a variable that configuring removes."""
+    len(app.conf)
+    backend, url = backends.by_url(app.backend_cls or app.conf.result_backend, app.loader)
+    return backend(app=app, url=url)
 
 
 def _is_for_another_broker(app: Celery) -> bool:
@@ -188,6 +211,7 @@ def _register_with_uwsgi(uwsgi: Any) -> None:
     uwsgi.post_fork_hook = after_fork
 
 
+extensions.intercept_backends()
 os.register_at_fork(after_in_child=reset_after_fork)
 if "uwsgi" in sys.modules:
     _register_with_uwsgi(sys.modules["uwsgi"])
@@ -196,6 +220,7 @@ if "uwsgi" in sys.modules:
 def load_producer() -> Celery:
     """Import, configure and return the user's application for a process that only sends tasks. Raises as `load_worker` does."""
     settings = load_settings()
-    app = discovery.find(settings.application, settings.setup)
+    with importing.refusing_tasks(settings.application):
+        app = discovery.find(settings.application, settings.setup)
     configure(app)
     return app

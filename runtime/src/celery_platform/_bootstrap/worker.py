@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable
 
 from celery import Celery
 
 from celery_platform._beat import daylight_saving, ticks, tracking
 from celery_platform._beat import service as beat_service
-from celery_platform._bootstrap import configuration, discovery, django_setup, duplicate_apps, overrides, pools, startup
+from celery_platform._bootstrap import configuration, discovery, django_setup, duplicate_apps, importing, overrides, pools, startup
 from celery_platform._brokers import options, outages
 from celery_platform._brokers.redis import admission, batching
 from celery_platform._compat import backports
@@ -26,8 +25,10 @@ from celery_platform._execution import (
     pausing,
     prefork,
     shared_memory,
+    soft_limits,
     strategies,
     subprocesses,
+    takeover,
     time_limits,
     timers,
     token_buckets,
@@ -52,10 +53,10 @@ def load_worker(on_configured: Callable[[Celery], object] = lambda _: None) -> C
         BadApplication: if `application` does not name a usable application.
         UnsupportedVersion: if a library lacks the target of a patch.
     """
-    # The producers' loader would configure the application a second time.
-    os.environ.pop("CELERY_LOADER", None)
+    importing.export_producer_loader()
     given = load_settings()
-    app = discovery.find(given.application, given.setup)
+    with importing.refusing_tasks(given.application):
+        app = discovery.find(given.application, given.setup)
     options.clear_url_variables()
     # Read before the deployment's values replace the application's.
     own_broker = app.conf.broker_url
@@ -107,6 +108,9 @@ def _install_execution(app: Celery, settings: Settings) -> None:
     pausing.install(app, settings)
     token_buckets.install(app, settings)
     interruptions.install(app, settings)
+    takeover.install(app)
+    # Before exits and protection, whose layers it must not include.
+    soft_limits.install(app)
     time_limits.install(app, settings)
     # After time_limits, because it asks systemd for as much time to stop as the worker's final limit.
     watchdog.install(app, settings)

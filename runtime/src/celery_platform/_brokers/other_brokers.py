@@ -8,6 +8,7 @@ from __future__ import annotations
 import functools
 import sys
 from collections.abc import Callable
+from types import FrameType
 from typing import Any
 
 from celery import Celery, _state
@@ -22,6 +23,8 @@ from celery_platform.settings import Settings
 DEFAULT_PORTS = {"redis": 6379, "rediss": 6379, "sentinel": 26379, "amqp": 5672, "pyamqp": 5672, "amqps": 5671}
 #: The Celery setting behind each argument of a connection that the deployment may have overridden.
 ARGUMENTS = {"ssl": "broker_use_ssl", "login_method": "broker_login_method"}
+#: The setting from which each method of Celery takes its default URL.
+URL_SETTINGS = {Celery.connection_for_read.__code__: "broker_read_url", Celery.connection_for_write.__code__: "broker_write_url"}
 
 _OWN, _PLAIN, _SERVERS = "_celery_platform_own_settings", "_celery_platform_plain", "_celery_platform_servers"
 #: A server's host, its port, and the Redis database or the vhost.
@@ -95,6 +98,19 @@ def _plain_twin(app: Celery) -> Celery:
     return plain
 
 
+def _configured_url(app: Celery, frame: FrameType | None) -> Any:
+    """Return the application's broker URL if a stack frame asks for a connection without naming a URL."""
+    if frame is None or frame.f_code not in URL_SETTINGS:
+        return None
+    named = frame.f_locals["url"]
+    if frame.f_back and frame.f_back.f_code is Celery.connection.__code__:
+        # This older method looks up the default itself.
+        named = frame.f_back.f_locals["hostname"]
+    if named:
+        return None
+    return getattr(app.conf, URL_SETTINGS[frame.f_code])
+
+
 def _with_own_settings(initialize: Callable[..., None]) -> Callable[..., None]:
     @functools.wraps(initialize)
     def initialize_for_server(self: Any, *args: Any, **options: Any) -> None:
@@ -102,7 +118,12 @@ def _with_own_settings(initialize: Callable[..., None]) -> Callable[..., None]:
         caller = sys._getframe(1)
         if caller.f_code is Celery._connection.__code__:
             given = caller.f_locals
-            app, requested = given["self"], addresses(given["url"])
+            app, url = given["self"], given["url"]
+            if _SERVERS in vars(app) and (configured := _configured_url(app, caller.f_back)):
+                # Celery may have taken the URL from a variable such as CELERY_BROKER_WRITE_URL, which configuring has removed since.
+                url = configured
+                args = (configured, *args[1:])
+            requested = addresses(url)
             if _SERVERS in vars(app) and requested and requested.isdisjoint(vars(app)[_SERVERS] | addresses(app.conf.broker_url)):
                 own = vars(app).get(_OWN, {})
                 options["transport_options"] = (own.get("broker_transport_options") or {}) | (given["transport_options"] or {})

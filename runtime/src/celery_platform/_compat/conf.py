@@ -13,8 +13,39 @@ from celery.app.defaults import DEFAULTS
 from celery.app.utils import Settings as CelerySettings
 
 from celery_platform._compat import early_binding
+from celery_platform._core import patches
 
 _UNSET = object()
+
+
+class WithoutVariables(CelerySettings):
+    """A configuration whose URLs ignore variables such as CELERY_BROKER_URL, which `load_dotenv()` can set again at any time."""
+
+    @property
+    def broker_url(self) -> Any:
+        """The broker's URL."""
+        return self.first("broker_url", "broker_host")
+
+    @property
+    def broker_read_url(self) -> Any:
+        """The broker's URL for consumers."""
+        return self.get("broker_read_url") or self.broker_url
+
+    @property
+    def broker_write_url(self) -> Any:
+        """The broker's URL for producers."""
+        return self.get("broker_write_url") or self.broker_url
+
+    @property
+    def result_backend(self) -> Any:
+        """The result backend's URL."""
+        return self.first(*_names("result_backend"))
+
+
+def ignore_url_variables(app: Celery) -> None:
+    """Make an application's configuration a `WithoutVariables`."""
+    if not isinstance(app.conf, WithoutVariables):
+        patches.URL_VARIABLES.set_class(app.conf, WithoutVariables)
 
 
 def _names(name: str) -> tuple[str, ...]:

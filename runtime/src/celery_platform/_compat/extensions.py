@@ -45,7 +45,7 @@ def add(point: Point, mixin: type, app: Celery | None = None) -> None:
     if (point, mixin) not in mixins:
         mixins.append((point, mixin))
     if point == "backend":
-        patches.BACKEND_CLASS.apply(_extending_backends)
+        intercept_backends()
     else:
         signals.worker_init.connect(_add_step, weak=False, dispatch_uid=__name__)
 
@@ -132,9 +132,16 @@ class _ExtendRequests(Wrapper):
 # --- Result backends ---
 
 
+def intercept_backends() -> None:
+    """Hook into Celery's search for a backend class. A loader's method `backend_factory` may return a function to use instead."""
+    patches.BACKEND_CLASS.apply(_extending_backends)
+
+
 def _extending_backends(by_name: Callable[..., Any]) -> Callable[..., Any]:
     @functools.wraps(by_name)
     def find_and_extend(backend: Any = None, loader: BaseLoader | None = None, *args: Any, **kwargs: Any) -> Any:
+        if loader is not None and hasattr(loader, "backend_factory") and (factory := loader.backend_factory()):
+            return factory
         found = by_name(backend, loader, *args, **kwargs)
         return found if loader is None else extended_backend(found, loader.app)
 

@@ -36,9 +36,19 @@ PRODUCER_CONF = Patch(
     "Makes other threads wait while a producer is being configured. They would otherwise connect to the application's own broker.",
     per_instance=True,
 )
+URL_VARIABLES = Patch(
+    "celery.app.base:Celery.conf",
+    "Celery prefers variables such as `CELERY_BROKER_URL` to its configuration, even if the application sets them after it was configured.",
+    per_instance=True,
+)
+DEFAULT_LOADER = Patch(
+    "celery.app.base:Celery._get_default_loader",
+    "A worker exports `CELERY_LOADER` for the subprocesses of its tasks, and must not use that loader itself.",
+)
 BACKEND_CLASS = Patch(
     "celery.app.backends:by_name",
-    "Extends whichever result backend class the application uses. `override_backends` can only replace a class by another.",
+    "Extends whichever result backend class the application uses. `override_backends` can only replace a class by another. A "
+    "producer is also configured here, because Celery reads `CELERY_RESULT_BACKEND` before it loads the configuration.",
 )
 DJANGO_SETUP = Patch(
     "celery.fixups.django:DjangoWorkerFixup.django_setup",
@@ -57,7 +67,8 @@ NEW_BACKEND = Patch(
 SEND_TASK = Patch(
     "celery.app.base:Celery.send_task",
     "Adds a layer each for the publish timeout, countdowns on RabbitMQ, Broadcast and per-worker queues, and other brokers. The "
-    "signal `before_task_publish` comes after routing, and cannot change the options. A command also sets up Django here.",
+    "signal `before_task_publish` comes after routing, and cannot change the options. A command also sets up Django here, and a "
+    "timed-out run stops its subprocesses before its retry. A patch of the class refuses tasks while the application is imported.",
     per_instance=True,
 )
 ACQUIRE_PRODUCER = Patch(

@@ -7,14 +7,14 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from billiard.pool import SIG_SOFT_TIMEOUT, soft_timeout_sighandler
+from billiard.pool import SIG_SOFT_TIMEOUT
 from billiard.process import BaseProcess
 from celery.concurrency import asynpool
 from kombu.asynchronous.hub import Hub
 
 from celery_platform._compat import extensions
 from celery_platform._core import patching, task_signals
-from celery_platform._execution import subprocesses
+from celery_platform._execution import soft_limits, subprocesses
 
 #: Seconds between checks for the exit of a process, and their number. Together they cover Celery's own check, every 5 seconds.
 EXIT_CHECK_INTERVAL, EXIT_CHECKS = 0.1, 50
@@ -124,7 +124,7 @@ class _WithWorker(asynpool.AsynPool):
 
 def _run_interruptibly(run: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
     task_signals.set_recording(True)
-    signal.signal(SIG_SOFT_TIMEOUT, task_signals.recording(soft_timeout_sighandler))
+    signal.signal(SIG_SOFT_TIMEOUT, task_signals.recording(soft_limits.interrupt))
     try:
         return run(*args, **kwargs)
     finally:

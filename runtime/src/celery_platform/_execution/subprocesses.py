@@ -1,4 +1,4 @@
-"""Stops the subprocesses of a prefork task that is killed, and keeps its message from other workers until they are gone.
+"""Stops the subprocesses of a prefork task that is killed or interrupted, and delays its next run until they are gone.
 
 They first get time to exit by themselves, then SIGTERM, and then SIGKILL. A thread does the waiting, so it continues while the worker
 reconnects or stops.
@@ -39,6 +39,8 @@ logger = logging.getLogger("celery_platform.deliveries")
 
 #: Python's `resource` module has no name for it.
 RLIMIT_LOCKS = 10
+#: The bits of a tag that hold the job's number.
+JOB_BITS = 40
 #: Seconds for which a terminated task may clean up. Its cleanup may wait for a subprocess, as `with Popen(...)` does.
 TERMINATE_GRACE = 2
 #: Seconds before SIGTERM once the task's process is dead. A helper that cleans up when its pipe closes may not handle the signal.
@@ -73,7 +75,7 @@ def install(app: Celery) -> None:
 
 def _tag(pid: int, job: int) -> int:
     # A process ID has at most 22 bits.
-    return pid << 40 | job % (1 << 40)
+    return pid << JOB_BITS | job % (1 << JOB_BITS)
 
 
 def tag_process(job: int) -> None:
@@ -102,9 +104,9 @@ def _send(number: int, pids: set[int]) -> None:
 class _Cleanup(threading.Thread):
     """Stops the processes that a pool process has started for a job, except those in a session of their own."""
 
-    def __init__(self, pid: int, job: pool.ApplyResult, grace: float) -> None:
+    def __init__(self, task_id: str, pid: int, tag: int, grace: float) -> None:
         super().__init__(name="subprocess-cleanup", daemon=False)
-        self.task_id, self._pid, self._tag, self._grace = job.correlation_id, pid, _tag(pid, job._job), grace
+        self.task_id, self._pid, self._tag, self._grace = task_id, pid, tag, grace
 
     def find(self) -> set[int]:
         """Return the job's processes, including the pool process, which may still start others."""
@@ -122,6 +124,10 @@ class _Cleanup(threading.Thread):
         with _killing:
             pass
         self._wait(self._grace, self.find)
+        self.stop()
+
+    def stop(self) -> None:
+        """Send SIGTERM and then SIGKILL to the subprocesses, and wait until they have exited."""
         # Only once, because a signal handler may run commands to clean up.
         _send(signal.SIGTERM, self.subprocesses())
         self._wait(SIGNAL_GRACE, self.subprocesses)
@@ -153,6 +159,20 @@ class _Cleanup(threading.Thread):
         return True
 
 
+def stop_own(task_id: str) -> None:
+    """In a pool process, stop the subprocesses of the current task, and wait until they have exited."""
+    if sys.platform != "linux":
+        return
+    tag = resource.prlimit(0, RLIMIT_LOCKS)[0]
+    # If `tag_process` has failed, the whole service has this value.
+    if tag >> JOB_BITS != os.getpid():
+        return
+    cleanup = _Cleanup(task_id, os.getpid(), tag, grace=0)
+    if count := sum(map(_is_alive, cleanup.subprocesses())):
+        logger.info("Stopping %d subprocesses of task %s", count, task_id)
+        cleanup.stop()
+
+
 #: The cleanups that may still be running, by job.
 _cleanups: dict[int, _Cleanup] = {}
 
@@ -160,7 +180,7 @@ _cleanups: dict[int, _Cleanup] = {}
 def _stop_subprocesses(pid: int, job: pool.ApplyResult, grace: float = ORPHAN_GRACE) -> None:
     for number in [number for number, cleanup in _cleanups.items() if not cleanup.is_alive()]:
         del _cleanups[number]
-    cleanup = _Cleanup(pid, job, grace)
+    cleanup = _Cleanup(job.correlation_id, pid, _tag(pid, job._job), grace)
     if job._job in _cleanups or not (found := cleanup.find()):
         return
     if count := len(found - {pid}):

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from celery import Celery, Task, bootsteps, signals
 from celery.worker import WorkController
 
 from celery_platform._compat import early_binding, extensions
+from celery_platform._execution import soft_limits
 from celery_platform.settings import Settings
 
 
@@ -56,6 +59,10 @@ class Limits:
         is_copy = limit == self.settings.own.get(f"task_{name}") and not (task and early_binding.has_own(task, name))
         return None if is_copy else limit
 
+    def is_default_soft(self, task_name: str | None, soft: float | None) -> bool:
+        """Return whether nobody has chosen a task's soft limit, given that of its message."""
+        return "soft_time_limit" not in self.chosen and not self._task_limit(self.app.tasks.get(task_name), "soft_time_limit", soft)
+
     def resolve(self, task_name: str | None, soft: float | None, hard: float | None) -> tuple[float | None, float | None]:
         """Return the soft and the hard limit for a task, given those of its message. None means no limit."""
         task = self.app.tasks.get(task_name)
@@ -87,10 +94,16 @@ class HardLimits(bootsteps.Step):
 class _LimitedPool(extensions.Wrapper):
     limits: Limits
 
-    def apply_async(self, *args: Any, timeout: float | None = None, soft_timeout: float | None = None, **options: Any) -> Any:
+    def apply_async(
+        self, target: Callable[..., Any], *args: Any, timeout: float | None = None, soft_timeout: float | None = None, **options: Any
+    ) -> Any:
         request = getattr(options.get("accept_callback"), "__self__", None)
-        soft, hard = self.limits.resolve(getattr(request, "type", None), soft_timeout, timeout)
-        result = super().apply_async(*args, timeout=hard, soft_timeout=soft, **options)
+        name = getattr(request, "type", None)
+        soft, hard = self.limits.resolve(name, soft_timeout, timeout)
+        # Only the prefork pool uses a semaphore, and only it enforces soft limits.
+        if soft and self.uses_semaphore and self.limits.is_default_soft(name, soft_timeout):
+            target = partial(soft_limits.run_with_default, soft, target)
+        result = super().apply_async(target, *args, timeout=hard, soft_timeout=soft, **options)
         # billiard replaces None with the pool's limit. It reads the value again when a process accepts the task.
         if soft is None and hasattr(result, "_soft_timeout"):
             result._soft_timeout = None
