@@ -546,7 +546,7 @@ def test_hosts_get_what_the_tests_run_with() -> None:
 
     here = [f"{one.name}{one.specifier}" for one in constraints if one.marker is None or one.marker.evaluate()]
     assert sorted(here) == sorted(f"{metadata(name)['Name']}=={version(name)}" for name in found - {"celery"})
-    assert version("kombu") in transport.SUPPORTED_KOMBU
+    assert version("kombu").startswith(transport.SUPPORTED_KOMBU)
     # The runtime package imports kombu's transport for Redis, whatever the broker.
     assert {project_name(one.name) for text in requires("kombu") or [] if "redis" in str((one := Requirement(text)).marker)} <= found
 

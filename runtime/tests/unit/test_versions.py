@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import tomllib
 from collections.abc import Callable
-from importlib.metadata import version
+from pathlib import Path
 
 import pytest
 from celery import Celery
+from packaging.requirements import Requirement
 
 from celery_platform._brokers.redis import transport
 from celery_platform._compat.conf import is_set
-from celery_platform.exceptions import BadSettings
+from celery_platform.exceptions import BadSettings, UnsupportedVersion
 from celery_platform.settings import Settings
 
 
@@ -18,18 +20,35 @@ def settings(url: str, **more: str) -> Settings:
     return Settings(application="shop:app", broker_url=url, **more, given=frozenset(more))
 
 
-def test_the_transport_for_redis_is_kombus_own_where_ours_is_not_proven(
-    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    monkeypatch.setattr(transport, "SUPPORTED_KOMBU", ("0.1",))
-    monkeypatch.setattr(transport.transports, "TRANSPORT_ALIASES", before := dict(transport.transports.TRANSPORT_ALIASES))
+@pytest.mark.parametrize("installed", ["5.4.3", "5.7.9", "5.7.10rc1"])
+def test_patch_releases_of_kombu_get_the_atomic_transport(monkeypatch: pytest.MonkeyPatch, installed: str) -> None:
+    monkeypatch.setattr(transport, "version", lambda _: installed)
     transport.install(Celery("shop", set_as_current=False), settings("redis://h/0"))
 
-    assert before == transport.transports.TRANSPORT_ALIASES
-    assert f"supports kombu 0.1, but {version('kombu')} is installed" in caplog.text
+    assert transport.is_installed()
 
-    with pytest.raises(BadSettings, match="Set it to kombu"):
-        transport.install(Celery("shop", set_as_current=False), settings("redis://h/0", redis_transport="atomic"))
+
+@pytest.mark.parametrize("installed", ["5.3.7", "5.8.0a1", "5.70.0", "6.0.0"])
+def test_other_kombu_series_are_refused_unless_kombus_transport_is_selected(monkeypatch: pytest.MonkeyPatch, installed: str) -> None:
+    monkeypatch.setattr(transport, "version", lambda _: installed)
+    with pytest.raises(BadSettings, match=f"supports kombu 5.4 to 5.7, but {installed} is installed"):
+        transport.install(Celery("shop", set_as_current=False), settings("redis://h/0"))
+
+    transport.install(Celery("shop", set_as_current=False), settings("redis://h/0", redis_transport="kombu"))
+    assert not transport.is_installed()
+
+
+def test_kombu_without_an_overridden_method_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr(transport.KombuChannel, "_brpop_start")
+    with pytest.raises(UnsupportedVersion, match="has no attribute _brpop_start"):
+        transport.install(Celery("shop", set_as_current=False), settings("redis://h/0"))
+
+
+def test_package_requires_exactly_the_supported_kombu_series() -> None:
+    project = tomllib.loads((Path(__file__).parents[2] / "pyproject.toml").read_text())["project"]
+    kombu = next(requirement for requirement in map(Requirement, project["dependencies"]) if requirement.name == "kombu")
+
+    assert tuple(kombu.specifier.filter(f"{major}.{minor}" for major in (5, 6) for minor in range(20))) == transport.SUPPORTED_KOMBU
 
 
 @pytest.mark.parametrize(

@@ -166,7 +166,6 @@ def test_all_that_a_user_does(site: Site, pinned: None, broker: str, pool: str, 
         done.append(json.loads(site.run("python", "user.py", "shop", timeout=120).stdout.splitlines()[-1]))
 
     assert done == [EXPECTED, EXPECTED]
-    assert "Falling back to kombu's Redis transport" not in site.log()
     assert "The application's accept_content is overridden" in site.log()
 
 

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import logging
 from contextlib import suppress
-from dataclasses import replace
 from importlib.metadata import version
 from typing import Any
 from uuid import uuid4
 
 from celery import Celery
 from kombu import transport as transports
+from kombu.transport.redis import Channel as KombuChannel
 from kombu.utils.encoding import str_to_bytes
 from kombu.utils.json import dumps
 from redis import exceptions
@@ -25,17 +24,30 @@ from celery_platform._brokers.redis.producing import PublishingChannel
 from celery_platform._brokers.redis.scheduling import ReleaseDue
 from celery_platform._brokers.redis.subscriptions import SubscribingChannel
 from celery_platform._compat import extensions, kombu_redis, mailbox
+from celery_platform._core import patching
 from celery_platform._core.messages import MALFORMED_ERRORS
 from celery_platform.exceptions import BadSettings
-from celery_platform.settings import PREFIX, Settings
+from celery_platform.settings import Settings
 
-logger = logging.getLogger("celery_platform.redis_transport")
-
-
-#: The kombu versions whose internals this transport is tested with. Other versions fall back to kombu's transport. Before you add a
-#: version, run the transport's tests and benchmark. From 5.4.0 to 5.6.2, kombu's transport changed only in details.
-SUPPORTED_KOMBU = ("5.4.0", "5.4.1", "5.4.2", "5.5.0", "5.5.1", "5.5.2", "5.5.3", "5.5.4", "5.6.0", "5.6.1", "5.6.2", "5.7.0")
-
+#: The kombu series whose internals this transport is tested with. Before you add one, run the transport's tests and benchmark.
+SUPPORTED_KOMBU = ("5.4", "5.5", "5.6", "5.7")
+#: The private methods of kombu's channel that this transport overrides. If a patch release dropped one, the override would never run.
+OVERRIDDEN = (
+    "_brpop_read",
+    "_brpop_start",
+    "_connparams",
+    "_create_client",
+    "_disconnect_pools",
+    "_get_pool",
+    "_has_queue",
+    "_purge",
+    "_put",
+    "_put_fanout",
+    "_queue_bind",
+    "_receive_one",
+    "_size",
+    "_subscribe",
+)
 
 OPTIONS = ("confirm_replicas", "confirm_timeout", "lease", "schedules")
 
@@ -111,15 +123,26 @@ def is_installed() -> bool:
     return transports.TRANSPORT_ALIASES["redis"].startswith(__name__)
 
 
+def _require_supported_kombu() -> None:
+    installed = version("kombu")
+    series = ".".join(installed.split(".")[:2])
+    if series not in SUPPORTED_KOMBU:
+        supported = f"{SUPPORTED_KOMBU[0]} to {SUPPORTED_KOMBU[-1]}"
+        raise BadSettings(
+            f"The atomic Redis transport supports kombu {supported}, but {installed} is installed. "
+            f"Pin kombu=={SUPPORTED_KOMBU[-1]}.* in the application's requirements, or upgrade Celery Platform."
+        )
+    patching.require(KombuChannel, *OVERRIDDEN)
+
+
 def install(app: Celery, settings: Settings) -> None:
     """Register the atomic transport for Redis and Sentinel URLs in this process.
 
     `broker_transport` is not enough: when kombu fails over to the next of several URLs, it selects the transport by the scheme again.
-    With an unsupported kombu version, this logs a warning and keeps kombu's transport.
 
     Raises:
-        BadSettings: if the kombu version is unsupported, and the settings explicitly select the atomic transport or are invalid for
-            kombu's transport.
+        BadSettings: if the settings select the atomic transport, and it does not support the installed kombu series.
+        UnsupportedVersion: if kombu lacks an overridden method.
     """
     if not settings.uses_redis_broker:
         return
@@ -128,19 +151,7 @@ def install(app: Celery, settings: Settings) -> None:
         deadlines.enforce_in_kombu()
         app.steps["consumer"].add(ReleaseDue)
         return
-    if (installed := version("kombu")) not in SUPPORTED_KOMBU:
-        reason = f"the atomic transport supports kombu {', '.join(SUPPORTED_KOMBU)}, but {installed} is installed"
-        if "redis_transport" in settings.given:
-            raise BadSettings(f"{PREFIX}REDIS_TRANSPORT cannot be atomic, because {reason}. Set it to kombu.")
-        # `replace` validates the settings again, by the rules for kombu's transport.
-        install(app, replace(settings, redis_transport="kombu", confirm_replicas=0))
-        logger.warning(
-            "Falling back to kombu's Redis transport: %s. A killed worker may lose a message, and publishing does not "
-            "wait for replicas. Set %sREDIS_TRANSPORT=kombu to silence this warning.",
-            reason,
-            PREFIX,
-        )
-        return
+    _require_supported_kombu()
     for scheme, transport in ALIASES.items():
         transports.TRANSPORT_ALIASES[scheme] = f"{__name__}:{transport.__name__}"
         transports._transport_cache.pop(scheme, None)
