@@ -17,6 +17,7 @@ from kombu import transport
 from kombu.transport import pyamqp
 
 from celery_platform._brokers import lookups, writes
+from celery_platform._brokers.rabbitmq import tls_buffer
 from celery_platform._brokers.rabbitmq.alarms import BLOCKED
 from celery_platform._brokers.rabbitmq.channel import Channel, EventChannel, ReplyTimeout, installed
 from celery_platform._brokers.rabbitmq.decoding import decode_any_properties
@@ -46,6 +47,7 @@ OVERRIDDEN = (
     (pyamqp.Connection, "wait"),
     (pyamqp.Connection, "blocking_read"),
     (pyamqp.Transport, "establish_connection"),
+    (pyamqp.Transport, "register_with_event_loop"),
 )
 
 
@@ -172,6 +174,12 @@ class Transport(pyamqp.Transport):
             if not previous:
                 raise
             return self._connect(previous)
+
+    def register_with_event_loop(self, connection: Any, loop: Any) -> None:
+        """Make an event loop read from a connection, including its TLS buffer."""
+        super().register_with_event_loop(connection, loop)  # type: ignore[no-untyped-call]
+        if connection.ssl:
+            tls_buffer.watch(connection, loop, self.on_readable)
 
     def _connect(self, password: str) -> Any:
         """Connect, and preserve `server_hostname: None`, so that each host is verified against its own name.

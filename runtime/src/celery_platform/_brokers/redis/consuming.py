@@ -311,7 +311,10 @@ class ConsumingChannel(extensions.Wrapper):
             return super()._receive_one(client)
         except RecursionError as error:
             logger.warning("Cannot decode a broadcast message: %s", error)
-            raise Empty from None
+        except Empty:
+            # kombu would stop reading. The next messages may be in redis-py's buffer, where the event loop does not notice them.
+            pass
+        return None
 
     def sweep_bindings(self, *arguments: Any, **options: Any) -> int:
         """Remove the bindings of killed consumers. A monitor may not remove the application's bindings, and leaves them to workers."""
