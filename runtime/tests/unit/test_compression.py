@@ -17,9 +17,11 @@ def test_each_codec_is_bounded(kind: str) -> None:
     pack = kombu_compression._encoders[kind]
     most = 2**20
     assert compression.decompress(pack(b"x" * most), kind, most) == b"x" * most
-    for packed in (pack(b"x" * (most + 1)), pack(b"x" * 2**24), pack(b"text" * 99)[:-5]):
-        with pytest.raises(ValueError, match="truncated or exceeds the size limit"):
+    for packed in (pack(b"x" * (most + 1)), pack(b"x" * 2**24)):
+        with pytest.raises(ValueError, match="exceeds the size limit of 1048576 bytes"):
             compression.decompress(packed, kind, most)
+    with pytest.raises(ValueError, match="is truncated"):
+        compression.decompress(pack(b"text" * 99)[:-5], kind, most)
 
 
 def test_results_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:

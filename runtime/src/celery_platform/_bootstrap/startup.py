@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from celery import Celery
 
-from celery_platform._brokers import app_routing, connections, other_brokers, outages, publishing
+from celery_platform._brokers import app_routing, connections, message_limits, other_brokers, outages, publishing
 from celery_platform._brokers.rabbitmq import transport as rabbitmq_transport
 from celery_platform._brokers.redis import failover
 from celery_platform._brokers.redis import transport as redis_transport
@@ -32,6 +32,7 @@ def install_client(app: Celery, settings: Settings) -> None:
     # Producers need this for eager tasks.
     coroutines.install(app)
     install_connections(app, settings)
+    message_limits.install(app)
     app_routing.install(app, settings)
     # The outermost layer of send_task, because it bypasses the others.
     other_brokers.install(app, settings)

@@ -27,7 +27,7 @@ ALWAYS_ACCEPTED = 1_000_000
 
 
 class TooLarge(OperationalError, PlatformError):
-    """A message that exceeds a size limit of the broker."""
+    """A message that exceeds a limit of the broker or of the workers."""
 
 
 class OutcomeUnknown(OperationalError, PlatformError):

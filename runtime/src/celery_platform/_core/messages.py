@@ -18,9 +18,17 @@ from celery.exceptions import InvalidTaskError
 MALFORMED_ERRORS = (ArithmeticError, AttributeError, LookupError, RecursionError, TypeError, ValueError, struct.error)
 #: A content type that no worker accepts, so that the message becomes a dead letter.
 UNREADABLE_CONTENT_TYPE = "application/octet-stream"
+#: The header of such a message with the reason why the original is unreadable.
+UNREADABLE_HEADER = "celery_platform_unreadable"
+#: Maximum bytes of a decompressed message. It equals RabbitMQ 4's limit for an uncompressed message (max_message_size).
+MAX_DECOMPRESSED_SIZE = 16 * 2**20
 #: The maximum nesting of lists and mappings outside a task's arguments. Tracing and stamping headers have 3 levels. Python's limit is about
 #: 1000 minus the current stack depth, so one process may be unable to serialize a value that another can read.
 MAX_NESTING = 50
+#: The same for the value of a header. The message and its mapping of headers are the first two levels.
+MAX_HEADER_NESTING = MAX_NESTING - 2
+#: The error for a message that fails `is_plain`.
+NOT_PLAIN = f"A header or property exceeds the limit of {MAX_HEADER_NESTING} nested lists and mappings, or has a key that is not a string"
 #: The largest number allowed in a header. Up to this value, floats represent integers exactly (RFC 8259, section 6).
 MAX_NUMBER = 2**53 - 1
 
@@ -82,6 +90,29 @@ def is_plain(value: Any) -> bool:
         if not containers:
             return True
     return False
+
+
+def is_nested_within(value: Any, levels: int) -> bool:
+    """Return whether a value has at most `levels` levels of lists and mappings. A circular value has too many."""
+    values = [value]
+    for _ in range(levels + 1):
+        containers = {id(item): item for item in values if isinstance(item, _CONTAINERS)}
+        if not containers:
+            return True
+        values = [item for container in containers.values() for item in (container.values() if isinstance(container, dict) else container)]
+    return False
+
+
+def unreadable_headers(headers: object, error: Exception) -> dict[str, Any]:
+    """Return the headers for the substitute of an unreadable message: the reason, and the original headers that identify the task."""
+    found: dict[str, Any] = {UNREADABLE_HEADER: storable(shortened(str(error), MAX_NAME_LENGTH))}
+    if isinstance(headers, dict):
+        for name in ("id", "task"):
+            if isinstance(headers.get(name), str) and len(headers[name]) <= MAX_NAME_LENGTH:
+                found[name] = storable(headers[name])
+        if headers.get("ignore_result") is True:
+            found["ignore_result"] = True
+    return found
 
 
 def validate_task(headers: Mapping[str, Any], body: Any) -> None:

@@ -206,6 +206,10 @@ DELAY_DECLARATION = Patch(
 
 # --- Untrusted messages ---
 
+MESSAGE_PREPARE = Patch(
+    "kombu.messaging:Producer._prepare",
+    "Refuses a task that workers would not read. Only here are its final headers and its size before compression known.",
+)
 MESSAGE_DECOMPRESS = Patch(
     "kombu.message:decompress",
     "kombu decompresses a message without a size limit. 1,364 bytes of bzip2 took 1.4 GB in a worker.",

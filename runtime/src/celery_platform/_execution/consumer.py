@@ -25,10 +25,11 @@ from celery_platform._brokers.rabbitmq import channel as rabbitmq
 from celery_platform._compat import extensions
 from celery_platform._compat.conf import put
 from celery_platform._compat.delayed_delivery import MAX_NUMBER_OF_BITS_TO_USE
-from celery_platform._core.messages import MALFORMED_ERRORS, storable
+from celery_platform._core.messages import MALFORMED_ERRORS, UNREADABLE_CONTENT_TYPE, UNREADABLE_HEADER, storable
 from celery_platform._core.outcomes import FAILED, REJECTED
 from celery_platform._dead_letters.model import INVALID, PARKED_HEADER, UNDECODABLE, UNKNOWN_TASK, UNREADABLE_ERRORS, DeadLetter, Original
 from celery_platform._dead_letters.selection import store_for
+from celery_platform._execution import unusable
 from celery_platform._execution.attempts import REPLY_TIMEOUT, AttemptState, local_state, timestamp
 from celery_platform._execution.pausing import queue_by_tag
 from celery_platform._execution.request import CountedRequest, Failure, TooEarly
@@ -152,9 +153,17 @@ class CountingConsumer(SettlingConsumer):
             finally:
                 _release_frames(failure.exception)
 
+        is_substitute = message.content_type == UNREADABLE_CONTENT_TYPE and isinstance(message.headers, dict)
+        if is_substitute and UNREADABLE_HEADER in message.headers:
+            # The transport has substituted this message, and Celery's error only concerns the substitute.
+            reason, error = UNDECODABLE, ValueError(message.headers[UNREADABLE_HEADER])
         failure = Failure(reason, error, "".join(traceback.format_exception(error)))
+        letter = self.letter(message, failure)
+        # Celery stores the failure of an unknown task itself.
+        if reason != UNKNOWN_TASK:
+            unusable.store_failure(self.app, letter)
         self.acknowledge_on_reject(message)
-        self.store_then_settle(self.letter(message, failure), settle_or_reject)
+        self.store_then_settle(letter, settle_or_reject)
 
     def acknowledge_on_reject(self, message: Message) -> None:
         """Make Celery's handlers acknowledge a message that is stored as a dead letter, where they would reject it.

@@ -1,9 +1,9 @@
 """Decompresses messages and results within size limits.
 
 kombu decompresses a message on arrival, according to the sender's `compression` header and without a limit (kombu/message.py, 5.7.0).
-Here a message that exceeds MAX_MESSAGE_SIZE becomes a dead letter, still compressed. A codec that cannot be limited is accepted only
-if `task_compression` or a task names it. Results are decompressed up to MAX_RESULT_SIZE regardless of the settings, because the reader's
-settings may differ from the writer's.
+Here a message that exceeds MAX_DECOMPRESSED_SIZE becomes a dead letter, still compressed. A codec that cannot be limited is accepted
+only if `task_compression` or a task names it. Results are decompressed up to MAX_RESULT_SIZE regardless of the settings, because the
+reader's settings may differ from the writer's.
 """
 
 from __future__ import annotations
@@ -20,13 +20,12 @@ from celery import Celery
 from kombu import compression
 
 from celery_platform._core import patches
+from celery_platform._core.messages import MAX_DECOMPRESSED_SIZE
 
 #: Untyped access to kombu's codec registry, and to the optional codec packages that it imported.
 _kombu: Any = compression
 
-#: Maximum bytes of a decompressed message. It equals RabbitMQ 4's limit for an uncompressed message (max_message_size).
-MAX_MESSAGE_SIZE = 16 * 2**20
-#: Maximum bytes of a decompressed result. It is higher because results are read on request, one at a time.
+#: Maximum bytes of a decompressed result. It is higher than for messages, because results are read on request, one at a time.
 MAX_RESULT_SIZE = 256 * 2**20
 #: Maximum bytes of a codec's working memory. The highest xz preset needs 65 MiB.
 MAX_CODEC_MEMORY = 2**27
@@ -46,7 +45,7 @@ def install(app: Celery) -> None:
 def _decompress_message(body: bytes, kind: str) -> Any:
     known = _kombu._aliases.get(kind, kind)
     if known in DECOMPRESSORS:
-        return decompress(body, known, MAX_MESSAGE_SIZE)
+        return decompress(body, known, MAX_DECOMPRESSED_SIZE)
     used = [app.conf.task_compression for app in _apps] + [
         getattr(task, "compression", None) for app in _apps for task in app.tasks.values()
     ]
@@ -68,14 +67,16 @@ def decompress(data: bytes, kind: str, most: int) -> bytes:
         ValueError: if the data exceeds the limit or is truncated.
         The codec's errors: if the data is invalid.
     """
-    parts = []
+    parts, left = [], most
     while data:
         # One extra byte reveals that the limit is exceeded. It also avoids 0, which zlib treats as no limit.
-        text, eof, data = DECOMPRESSORS[kind](data, most + 1)
+        text, eof, data = DECOMPRESSORS[kind](data, left + 1)
         parts.append(text)
-        most -= len(text)
-        if most < 0 or not eof:
-            raise ValueError("the compressed data is truncated or exceeds the size limit when decompressed")
+        left -= len(text)
+        if left < 0:
+            raise ValueError(f"the compressed data exceeds the size limit of {most} bytes when decompressed")
+        if not eof:
+            raise ValueError("the compressed data is truncated")
     return b"".join(parts)
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from amqp import serialization, spec
 
-from celery_platform._core.messages import MAX_NESTING, UNREADABLE_CONTENT_TYPE, is_plain
+from celery_platform._core.messages import NOT_PLAIN, UNREADABLE_CONTENT_TYPE, is_plain, unreadable_headers
 
 logger = logging.getLogger("celery_platform.rabbitmq_transport")
 
@@ -22,13 +22,14 @@ def decode_any_properties(buffer: bytes, offset: int) -> tuple[dict[str, Any], i
     py-amqp (amqp/serialization.py, _read_item) raises on deeply nested tables and on out-of-range timestamps. The exception terminates
     the worker or its connection. The message is not acknowledged, so the same happens to every worker that receives it next.
     """
+    properties: dict[str, Any] = {}
     try:
         properties, end = decode_properties(buffer, offset)
         if not is_plain(properties):
-            raise ValueError(f"A header name is not a string, or headers are nested more than {MAX_NESTING} levels deep")
+            raise ValueError(NOT_PLAIN)
     except Exception as error:
         logger.error("Cannot decode the properties of a message: %s: %s", type(error).__name__, error)
-        headers = {RAW_PROPERTIES: bytes(buffer[offset:])}
+        headers = unreadable_headers(properties.get("application_headers"), error) | {RAW_PROPERTIES: bytes(buffer[offset:])}
         return {"content_type": UNREADABLE_CONTENT_TYPE, "content_encoding": "binary", "application_headers": headers}, len(buffer)
     return properties, end
 

@@ -17,11 +17,13 @@ from celery_platform._core.messages import (
     MALFORMED_ERRORS,
     MAX_NAME_LENGTH,
     MAX_NESTING,
+    NOT_PLAIN,
     TEXT,
     UNREADABLE_CONTENT_TYPE,
     is_number,
     is_plain,
     storable,
+    unreadable_headers,
 )
 
 #: The field with the Unix time at which a message was published. It is outside the headers and properties, which tasks can read and
@@ -82,11 +84,11 @@ def summarize(text: bytes) -> Summary:
     return Summary(bounded_name(name) if name and isinstance(name, str) else UNKNOWN_NAME, sent, due)
 
 
-def unreadable_payload(text: bytes, tag: str, queue: str) -> dict[str, Any]:
+def unreadable_payload(text: bytes, tag: str, queue: str, headers: dict[str, Any] | None = None) -> dict[str, Any]:
     """Return a valid kombu payload whose body is the raw text of a malformed message."""
     return {
         "body": b64encode(text).decode(),
-        "headers": {},
+        "headers": headers or {},
         "content-type": UNREADABLE_CONTENT_TYPE,
         "content-encoding": "binary",
         "properties": {"body_encoding": "base64", "delivery_tag": tag, "delivery_info": {"exchange": "", "routing_key": queue}},
@@ -105,9 +107,11 @@ def _is_simple(text: bytes) -> bool:
 
 def parse_payload(text: bytes, tag: str, queue: str) -> dict[str, Any]:
     """Parse a message from a queue, and replace the sender's delivery tag with the tag of the claim."""
+    headers = None
     try:
         is_simple = _is_simple(text)
         message: dict[str, Any] = (json.loads if is_simple else loads)(bytes_to_str(text))
+        headers = message.get("headers")
         properties = message["properties"]
         delivery = properties["delivery_info"]
         if not (isinstance(delivery["exchange"], TEXT) and isinstance(delivery["routing_key"], TEXT)):
@@ -115,12 +119,12 @@ def parse_payload(text: bytes, tag: str, queue: str) -> dict[str, Any]:
         if not all(isinstance(message.get(name), TEXT) for name in ("body", "content-type", "content-encoding")):
             raise ValueError("The message body, content type or content encoding is not a string.")
         if not (is_simple or is_plain(message)):
-            raise ValueError(f"The message is nested more than {MAX_NESTING} levels deep.")
+            raise ValueError(NOT_PLAIN)
         properties["delivery_tag"] = tag
         # The message may be republished to this key, so use the queue that it came from and not the sender's value.
         delivery["routing_key"] = queue
-    except MALFORMED_ERRORS:
-        return unreadable_payload(text, tag, queue)
+    except MALFORMED_ERRORS as error:
+        return unreadable_payload(text, tag, queue, unreadable_headers(headers, error))
     return message
 
 
@@ -132,9 +136,9 @@ class Message(virtual.Message):
         self.sent_at = payload[SENT_AT] if is_number(payload.get(SENT_AT)) else None
         try:
             super().__init__(payload, channel=channel, **options)  # type: ignore[no-untyped-call]
-        except MALFORMED_ERRORS:
-            properties = payload["properties"]
+        except MALFORMED_ERRORS as error:
+            properties, headers = payload["properties"], unreadable_headers(payload.get("headers"), error)
             unreadable = unreadable_payload(
-                str_to_bytes(dumps(payload)), properties["delivery_tag"], properties["delivery_info"]["routing_key"]
+                str_to_bytes(dumps(payload)), properties["delivery_tag"], properties["delivery_info"]["routing_key"], headers
             )
             super().__init__(unreadable, channel=channel, **options)  # type: ignore[no-untyped-call]
