@@ -71,6 +71,25 @@ def test_faults_of_replicated_redis(tmp_path):
         assert found() == {"RedisDown", "RedisReplicationBroken", "RedisWithoutMaster"}
 
 
+def test_dead_letters_are_named_as_the_cause_of_a_full_redis(tmp_path):
+    def finding_when_full():
+        client.config_set("maxmemory", client.info()["used_memory"])
+        (finding,) = check_server(port).findings
+        client.config_set("maxmemory", 0)
+        return finding
+
+    with Servers(tmp_path) as servers:
+        client = servers.client(port := servers.redis())
+        for name in ("shop:dead-letters", "shop:expected:dead-letters"):
+            client.hset(name, mapping=dict.fromkeys(range(500), "x" * 5000))
+        finding = finding_when_full()
+        assert (finding.name, finding.next_command) == ("RedisMemoryFull", "dead-letters groups")
+        assert "% of that for 1,000 dead letters of shop. Replay or purge them" in finding.text
+        client.setrange("ballast", 30_000_000, "x")
+        finding = finding_when_full()
+        assert (finding.next_command, "dead letters" in finding.text) == ("backlog", False)
+
+
 @pytest.mark.parametrize(
     ("days", "expected"), [(29, []), (20, ["CertificateExpiring"]), (1, ["CertificateAboutToExpire"]), (-1, ["CertificateAboutToExpire"])]
 )

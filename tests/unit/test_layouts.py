@@ -2,6 +2,7 @@
 
 import pytest
 
+from celery_platform.settings import sources
 from support import preflight
 from support.preflight import ONE_HOST, site
 
@@ -59,3 +60,24 @@ def test_settings_of_0_6_0_are_hidden_from_an_earlier_release(tmp_path):
     assert (variables["CELERY_PLATFORM_CONCURRENCY_LIMITS"], "CELERY_PLATFORM_COALESCE" in variables) == ({"a": 2, "b": 3}, False)
     assert (variables["_CELERY_PLATFORM_CONCURRENCY_LIMITS"]["a"]["per"], variables["_CELERY_PLATFORM_COALESCE"]) == ("id", ["a"])
     assert found.judge() == []
+
+
+@pytest.mark.parametrize("maximum", [None, 50])
+def test_every_release_reads_the_same_maximum_of_dead_letters(tmp_path, maximum):
+    found = site(tmp_path, TWO_HOSTS, celery_app_settings={"dead_letters_max": maximum} if maximum else {})
+
+    variables = {name: str(value) for name, value in found.value("__celery_app.runtime_variables", "two").items() if "LETTERS" in name}
+
+    assert list(variables.values()) == [str(maximum or sources.UNLIMITED_LETTERS)]
+    assert sources._values(variables) == ({"dead_letters_max": "50"} if maximum else {})
+
+
+@pytest.mark.parametrize(
+    ("variables", "expected"),
+    [({}, None), ({"celery_app_settings": {"dead_letters_max": 50}}, None), ({"rabbitmq_dead_letters_max": 50}, 50)],
+)
+def test_rabbitmq_drops_dead_letters_only_if_its_own_maximum_is_set(tmp_path, variables, expected):
+    policies = site(tmp_path, TWO_HOSTS, **variables).value("__rabbitmq.definitions.policies")
+
+    (letters,) = (policy["definition"] for policy in policies if policy["name"].endswith("-dead-letters"))
+    assert letters.get("max-length") == expected

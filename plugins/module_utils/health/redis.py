@@ -4,14 +4,24 @@ from __future__ import annotations
 
 import os
 import re
+import time
 from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import replace
 
+from ..formats.layout import DEAD_LETTER_INDEX, DEAD_LETTERS
+from ..host.text import counted
+from ..redis import contents
 from ..redis.client import DAMAGED, PAUSED_MAXMEMORY, Client, RedisError, connect
 from .expected import Expected, Outcome
 from .findings import Finding
 
 #: The fractions of `maxmemory` above which each finding applies.
 MEMORY_LIMITS = {"RedisMemoryFull": 0.95, "RedisMemoryHigh": 0.8}
+#: The fraction of the used memory from which dead letters are named as a cause.
+LETTERS_SHARE = 0.25
+#: Seconds for finding the dead letters, and the number of them from which Redis estimates their memory.
+SCAN_SECONDS, SAMPLES = 2, 1000
 
 
 def _megabytes(size: str) -> str:
@@ -50,7 +60,7 @@ def check(expected: Expected, kind: str) -> Outcome:
     try:
         client = connect(server)
         if kind == "redis":
-            return _check_redis(expected.host, row, read_state(client))
+            return _check_redis(expected.host, row, client)
         if kind == "sentinel":
             return _check_sentinel(expected, row, client)
     except (OSError, RedisError) as error:
@@ -59,7 +69,8 @@ def check(expected: Expected, kind: str) -> Outcome:
     return outcome
 
 
-def _check_redis(host: str, row: str, state: Mapping[str, str]) -> Outcome:
+def _check_redis(host: str, row: str, client: Client) -> Outcome:
+    state = read_state(client)
     outcome, is_master = Outcome(rows={row: {"what": describe(state)}}), state["role"] == "master"
     if state["maxmemory"] == PAUSED_MAXMEMORY or state.get("aof_last_write_status") == "err":
         outcome.add_fault("RedisDiskFull", host, row, "refusing writes", "its disk is nearly full")
@@ -71,8 +82,29 @@ def _check_redis(host: str, row: str, state: Mapping[str, str]) -> Outcome:
     outcome.facts["redis"] = {"master": is_master, "replicas": int(state["connected_slaves"]), "serves": not outcome.findings}
     used = int(state["used_memory"]) / int(state["maxmemory"]) if state["maxmemory"] not in ("0", PAUSED_MAXMEMORY) else 0
     if name := next((name for name, limit in MEMORY_LIMITS.items() if used > limit), ""):
-        outcome.findings.append(Finding(name, host, f"{row} on {host} uses {used:.0%} of its memory limit", row))
+        finding = Finding(name, host, f"{row} on {host} uses {used:.0%} of its memory limit", row)
+        outcome.findings.append(_naming_dead_letters(finding, client, int(state["used_memory"])))
     return outcome
+
+
+def _naming_dead_letters(finding: Finding, client: Client, used_memory: int) -> Finding:
+    """Return a finding about memory, with the dead letters as its cause if they take much of it. Draining does not free them."""
+    count, size, applications = 0, 0, set()
+    deadline = time.monotonic() + SCAN_SECONDS
+    # The finding must be reported even without its cause. The broker's database comes first, before the many keys of results.
+    with suppress(OSError, RedisError):
+        client.raw = True
+        for _ in contents.databases(client):
+            for key in contents.keys(client, "MATCH", f"*{DEAD_LETTERS}", "TYPE", "hash", deadline=deadline):
+                index = key.removesuffix(DEAD_LETTERS.encode()) + DEAD_LETTER_INDEX.encode()
+                count += client("HLEN", key)
+                size += sum(client("MEMORY", "USAGE", name, "SAMPLES", SAMPLES) or 0 for name in (key, index))
+                applications.add(contents.application_of(key))
+    if size < LETTERS_SHARE * used_memory:
+        return finding
+    letters = f"{counted(count, 'dead letter')} of {', '.join(sorted(applications))}"
+    text = f"{finding.text}, about {min(1, size / used_memory):.0%} of that for {letters}. Replay or purge them"
+    return replace(finding, text=text, command="dead-letters groups")
 
 
 def _check_sentinel(expected: Expected, row: str, client: Client) -> Outcome:

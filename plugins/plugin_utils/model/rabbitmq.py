@@ -255,7 +255,9 @@ class Rabbitmq(Section):
         """Everything that RabbitMQ is to have, except for the passwords."""
         settings = self.settings
         vhosts = [Vhost(str(entry["name"]), tuple(map(str, entry["queues"]))) for entry in self._of_cluster("rabbitmq_applications")]
-        limits = Limits(**{name: as_number(settings.value(f"rabbitmq_{name}")) for name in Limits.__dataclass_fields__})
+        values = {name: settings.value(f"rabbitmq_{name}") for name in Limits.__dataclass_fields__}
+        numbers: dict[str, Any] = {name: None if value is None else as_number(value) for name, value in values.items()}
+        limits = Limits(**numbers)
         return definitions(vhosts, self.users, limits, settings.flag("rabbitmq_earlier_clients"))
 
     @derived

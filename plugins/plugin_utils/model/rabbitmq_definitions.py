@@ -65,7 +65,8 @@ class Limits:
     vhost_queues: int
     #: In seconds.
     dead_letters_expire: int
-    dead_letters_max: int
+    #: None means no limit.
+    dead_letters_max: int | None
 
 
 def definitions(vhosts: Sequence[Vhost], users: Sequence[Login], limits: Limits, earlier_clients: bool) -> Entry:
@@ -200,9 +201,10 @@ def _policies(vhost: Vhost, limits: Limits) -> Iterator[Entry]:
         "overflow": "reject-publish",
     }
     yield policy("", f"^(?!({'|'.join(others)})$)", 0, tasks)
-    yield policy(
-        "-dead-letters", _any_of(LETTERS), 1, {"message-ttl": limits.dead_letters_expire * 1000, "max-length": limits.dead_letters_max}
-    )
+    letters = {"message-ttl": limits.dead_letters_expire * 1000}
+    if limits.dead_letters_max is not None:
+        letters["max-length"] = limits.dead_letters_max
+    yield policy("-dead-letters", _any_of(LETTERS), 1, letters)
     # Temporary queues are bounded whatever their clients ask for. Streams have other keys than queues.
     yield policy("-temporary", _any_of(TEMPORARY), 2, {"expires": 600000, "max-length": 100000, "max-length-bytes": 100000000})
     streams = {"max-age": "10m", "max-length-bytes": 100000000, "stream-max-segment-size-bytes": 10000000}

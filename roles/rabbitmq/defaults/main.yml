@@ -75,9 +75,9 @@ rabbitmq_user_connections: 5000
 rabbitmq_user_channels: 50000
 # Seconds to keep each application's dead letters. Defaults to `dead_letters_expire` in `celery_app_settings`, or else 90 days.
 rabbitmq_dead_letters_expire: "{{ celery_app_settings.dead_letters_expire | default(7776000) }}"
-# Maximum number of dead letters per application. Beyond this limit the oldest are deleted. Defaults to `dead_letters_max` in
-# `celery_app_settings`, or else 10000.
-rabbitmq_dead_letters_max: "{{ celery_app_settings.dead_letters_max | default(10000) }}"
+# The `max-length` of each application's dead letter queues. By default there is none. RabbitMQ drops the oldest without a log line, so
+# prefer `dead_letters_max` in `celery_app_settings`.
+rabbitmq_dead_letters_max:
 # Whether to keep the existing exchanges and permissions that workers and producers of earlier versions publish with. Set this to false on
 # the command line once all workers and producers are upgraded.
 rabbitmq_earlier_clients: true

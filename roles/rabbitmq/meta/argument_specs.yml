@@ -184,8 +184,8 @@ argument_specs:
         type: int
       rabbitmq_dead_letters_max:
         description: >-
-          Maximum number of dead letters per application. Beyond this limit the oldest are deleted. Defaults to C(dead_letters_max) in
-          C(celery_app_settings), or else 10000.
+          The C(max-length) of each application's dead letter queues. By default there is none. RabbitMQ drops the oldest without a log
+          line, so prefer C(dead_letters_max) in C(celery_app_settings).
         type: int
       rabbitmq_vhost_connections:
         description: Maximum number of connections to an application's vhost across all nodes, or -1 for no limit.

@@ -60,11 +60,12 @@ def send_raw(app: Celery, id: str | None, body: bytes, task: str | None = "works
 
 
 @pytest.mark.parametrize("shop", ["redis"], indirect=True)
-def test_the_oldest_go_before_they_fill_redis(shop: Site) -> None:
+def test_oldest_dead_letters_are_deleted_by_age_and_by_an_explicit_maximum(shop: Site) -> None:
     store = RedisStore(shop.producer(), expire=1000, most=3)
     now = time.time()
     for number, age in enumerate((2000, 1, 30, 20, 10)):
         store.add(letter(str(number), failed=now - age))
+    assert list(store.trim("failed")) == ["2"]
     assert [letter.id for letter in store.list()] == ["3", "4", "1"]
 
 

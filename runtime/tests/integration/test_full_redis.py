@@ -422,6 +422,27 @@ def test_queue_drains_beyond_the_headroom(incident):
     assert incident.server.hlen("shop:dead-letters") == 2
 
 
+@pytest.mark.promise("Many tasks fail")
+def test_redis_that_is_full_of_dead_letters_drains_lists_replays_and_purges(incident):
+    # With their whole errors, these dead letters would take 24 MiB. Half of the headroom is 8 MiB.
+    count = 400
+    for number in range(count):
+        incident.send(str(number), "fail" if number % 2 else "fragile", 50_000, ignore_result=True)
+    limit = incident.server.info("memory")["used_memory"] + MIB
+    incident.server.config_set("maxmemory", limit)
+    incident.site.set(breakers="{}", log_level="CRITICAL")
+    with incident.site.background("celery", "-A", "celery_platform.worker:app", "worker", "-Q", "default", "-c1", "--without-mingle"):
+        wait_for("the dead letters", lambda: incident.server.hlen("shop:dead-letters") == count, seconds=120)
+        incident.wait("the acknowledgements", lambda: not incident.server.hlen("shop:unacked"))
+    assert limit + 4 * MIB < incident.server.info("memory")["used_memory"] < limit + 12 * MIB
+    errors = [letter["error"] for letter in json.loads(incident.cli("dead-letters list --json"))]
+    assert (len(errors), len(errors[0]) > 9000, len(errors[-1]) < 300) == (count, True, True)
+    assert "200 replayed" in incident.cli("dead-letters replay --all --yes --task fail")
+    assert incident.server.info("memory")["used_memory"] > limit
+    assert "200 deleted" in incident.cli("dead-letters purge --all --yes")
+    assert (incident.server.hlen("shop:dead-letters"), incident.server.llen("shop:default")) == (0, 200)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("pool", ["prefork", "threads"])
 def test_backlog_with_failures_drains_until_producers_are_accepted(incident, pool):

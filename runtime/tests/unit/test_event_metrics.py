@@ -66,6 +66,12 @@ def test_the_time_a_task_waits(events: event_metrics.EventMetrics) -> None:
     assert waits(events) == (4, 6)
 
 
+def test_deleted_dead_letters_are_counted(events: event_metrics.EventMetrics, registry: CollectorRegistry) -> None:
+    assert registry.get_sample_value("celery_dead_letters_deleted_total") == 0
+    events.record(event("task-dead-letter-deleted"))
+    assert registry.get_sample_value("celery_dead_letters_deleted_total") == 1
+
+
 def test_its_memory_is_bounded(events: event_metrics.EventMetrics) -> None:
     for number in range(1000):
         events.record(event("task-started", uuid=str(number), name=f"{number}" * 300, queue=f"q{number}"))

@@ -48,7 +48,7 @@ def test_it_listens_only_where_it_is_encrypted_or_the_host_itself(cluster: Rabbi
 def test_dead_letters_are_kept_for_so_long_and_so_many(cluster: RabbitCluster) -> None:
     policies = {policy["name"]: json.loads(policy["definition"]) for policy in cluster.ask("data1", f"list_policies --vhost={VHOST}")}
     applied = {queue["name"]: queue["policy"] for queue in cluster.ask("data1", f"list_queues --vhost={VHOST} name policy")}
-    assert policies[applied["dead-letters"]] == {"message-ttl": 90 * 24 * 3600 * 1000, "max-length": 10_000}
+    assert policies[applied["dead-letters"]] == {"message-ttl": 90 * 24 * 3600 * 1000}
 
 
 def test_its_sandbox_is_tight(cluster: RabbitCluster) -> None:

@@ -13,6 +13,8 @@ from ..section import Section, derived
 
 #: The runtime package's defaults in seconds (runtime/src/celery_platform/settings/model.py).
 SOFT_TIME_LIMIT, TIME_LIMIT, VISIBILITY_TIMEOUT = 600, 900, 3600
+#: The `dead_letters_max` that means no limit (runtime/src/celery_platform/settings/sources.py).
+UNLIMITED_LETTERS = 10**15
 
 
 def time_limit(soft: Any, hard: Any) -> Any:
@@ -37,6 +39,9 @@ class Runtime(Section):
         for name in ("CELERY_PLATFORM_COALESCE", "CELERY_PLATFORM_COALESCE_IGNORE_HEADERS"):
             if name in found:
                 found[f"_{name}"] = found.pop(name)
+        if "CELERY_PLATFORM_DEAD_LETTERS_MAX" not in found:
+            # A restored release would otherwise apply its own default, and delete the dead letters beyond it.
+            found["_CELERY_PLATFORM_DEAD_LETTERS_MAX"] = UNLIMITED_LETTERS
         limits = "CELERY_PLATFORM_CONCURRENCY_LIMITS"
         if isinstance(given := found.get(limits), Mapping) and any(isinstance(limit, Mapping) for limit in given.values()):
             found |= {f"_{limits}": given, limits: {name: one["slots"] if isinstance(one, Mapping) else one for name, one in given.items()}}

@@ -23,6 +23,7 @@ from celery_platform._brokers.rabbitmq.browsing import QueueInUse, Snapshot
 from celery_platform._brokers.rabbitmq.encoding import amqp_properties, amqp_value
 from celery_platform._brokers.rabbitmq.window import Item, Result, Window
 from celery_platform._compat.delayed_delivery import MAX_LEVEL, calculate_routing_key, level_name
+from celery_platform._compat.queue_counts import declare_passively
 from celery_platform._core.constants import RETRY_ONCE
 from celery_platform._core.layout import EXPECTED_LETTERS
 from celery_platform._core.messages import storable
@@ -58,6 +59,8 @@ MAX_DELAY = 2 ** (MAX_LEVEL + 1) - 1
 DELIVERY_LIMIT = 1_000_000
 #: The dead letter reason for each of RabbitMQ's reasons (rabbitmq.com/docs/dlx).
 BROKER_REASONS = {"delivery_limit": WORKER_LOST, "rejected": REJECTED, "expired": EXPIRED}
+#: Maximum number of messages that one call of `trim` deletes. Each waits for a disk write.
+MAX_TRIMMED = 100
 REMOVAL = "Dead letters may have been removed from the list"
 Held = list[tuple[list[Any], DeadLetter]]
 
@@ -81,15 +84,16 @@ class RabbitStore(DocumentStore):
     Args:
         app: The application.
         expire: Seconds for which documents are kept.
+        most: Maximum number of messages in each queue, or None for no limit.
     """
 
     #: RabbitMQ delays by whole seconds, and a delayed task can arrive up to one second early.
     least_delay = 2
     queue, _expected = _queue(NAME), _queue(EXPECTED_LETTERS)
 
-    def __init__(self, app: Celery, expire: int = Settings.dead_letters_expire) -> None:
+    def __init__(self, app: Celery, expire: int = Settings.dead_letters_expire, most: int | None = None) -> None:
         super().__init__(app)
-        self.expire, self._window = expire, Window(app)
+        self.expire, self.most, self._window = expire, most, Window(app)
         self._reading: tuple[Sequence[Snapshot], Held] | None = None
 
     def publish(self, body: str | bytes, **options: Any) -> None:
@@ -125,6 +129,40 @@ class RabbitStore(DocumentStore):
             if not is_too_large(error):
                 raise
             parts.publish_parts(document, publish)
+
+    def trim(self, reason: str) -> Iterator[str]:
+        """See Store. A `max-length` policy is not used, because RabbitMQ would not report what it drops."""
+        if self.most is None:
+            return
+        if reason == EXPECTED:
+            try:
+                yield from self._trim(EXPECTED_LETTERS, self.most)
+            except (AccessRefused, NotFound):
+                # `add` has used the other queue.
+                pass
+            else:
+                return
+        yield from self._trim(NAME, self.most)
+
+    def _trim(self, name: str, most: int) -> Iterator[str]:
+        with self.app.pool.acquire(block=True) as connection, connection.channel() as channel:
+            _, size, readers = declare_passively(channel, name)
+            # A reader holds the oldest messages. If it is another worker, it deletes the excess.
+            if readers or size <= most:
+                return
+            for _ in range(MAX_TRIMMED):
+                raw = channel.basic_get(name)
+                if raw is None:
+                    return
+                message, left = channel.message_to_python(raw), raw.delivery_info["message_count"]
+                if left < most:
+                    # Another client has removed messages meanwhile.
+                    message.requeue()
+                    return
+                message.ack()
+                yield self._letter([message]).id
+                if left == most:
+                    return
 
     @contextmanager
     def _read(self) -> Iterator[tuple[Sequence[Snapshot], Held]]:

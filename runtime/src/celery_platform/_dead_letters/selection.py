@@ -14,4 +14,4 @@ def store_for(app: Celery, settings: Settings) -> Store | None:
     """Return the store for the configured broker, or None if the broker has no storage (memory://)."""
     if settings.uses_redis_broker:
         return RedisStore(app, settings.dead_letters_expire, settings.dead_letters_max)
-    return RabbitStore(app, settings.dead_letters_expire) if settings.uses_rabbitmq else None
+    return RabbitStore(app, settings.dead_letters_expire, settings.dead_letters_max) if settings.uses_rabbitmq else None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from typing import Protocol
@@ -52,6 +52,12 @@ class Store(Protocol):
     def add(self, letter: DeadLetter) -> None:
         """Store a dead letter, and return once the broker has accepted it."""
 
+    def trim(self, reason: str) -> Iterator[str]:
+        """Delete the oldest dead letters beyond the maximum number, if there is one, and yield their task IDs.
+
+        `reason` selects either the expected failures or all others. One call deletes a bounded number, so that the worker is not blocked.
+        """
+
     def parked(self, letter: DeadLetter) -> Original:
         """Return the message of a dead letter that cannot be stored now, marked so that a worker retries storing instead of running it."""
 
@@ -78,7 +84,8 @@ class Store(Protocol):
         """Append a message to its queue after `delay` seconds, and return once the broker has accepted it."""
 
 
-def _with_short_error(letter: DeadLetter, message: int, traceback: int) -> DeadLetter:
+def with_short_error(letter: DeadLetter, message: int, traceback: int) -> DeadLetter:
+    """Return a copy whose error message and traceback have at most these numbers of characters."""
     return replace(
         letter, message=shortened(letter.message, message), traceback=letter.traceback and shortened(letter.traceback, traceback)
     )
@@ -93,7 +100,7 @@ class DocumentStore:
     def parked(self, letter: DeadLetter) -> Original:
         """See Store."""
         empty = replace(letter.original, body=b"", headers={}, properties={})
-        mark = self.write(replace(_with_short_error(letter, MAX_PARKED_ERROR_LENGTH, MAX_PARKED_ERROR_LENGTH), original=empty))
+        mark = self.write(replace(with_short_error(letter, MAX_PARKED_ERROR_LENGTH, MAX_PARKED_ERROR_LENGTH), original=empty))
         return replace(letter.original, headers=letter.original.headers | {PARKED_HEADER: mark})
 
     def unparked(self, original: Original) -> DeadLetter:
@@ -121,7 +128,7 @@ class DocumentStore:
 
     def write(self, letter: DeadLetter) -> str:
         """Return the document for a dead letter."""
-        fields = asdict(_with_short_error(letter, MAX_ERROR_LENGTH, MAX_TRACEBACK_LENGTH))
+        fields = asdict(with_short_error(letter, MAX_ERROR_LENGTH, MAX_TRACEBACK_LENGTH))
         details = {name: fields.pop(name) for name in ("message", "traceback")}
         with bound_to(DEAD_LETTER, letter.id):
             return str(json.dumps(fields | {"said": serialization.dumps(details, serializer=self.app.conf.result_serializer)}))

@@ -118,6 +118,8 @@ class EventMetrics:
         self.lag = Gauge("celery_exporter_lag_seconds", text, registry=registry)
         self.states = Counter("celery_tasks", "Number of task events by state.", ["task", "queue", "state"], registry=registry)
         self.dead = Counter("celery_dead_letters", "Number of tasks that failed permanently.", ["queue", "reason"], registry=registry)
+        text = "Number of dead letters that workers deleted because of `dead_letters_max`."
+        self.deleted = Counter("celery_dead_letters_deleted", text, registry=registry)
         # Prometheus does not see an increase in the first sample of a series, so each series starts at 0.
         for queue in self.queues:
             for reason in REASONS:
@@ -140,6 +142,8 @@ class EventMetrics:
             elif kind == "task-dead-lettered":
                 reason = event["reason"] if event["reason"] in REASONS else OTHER
                 self.dead.labels(self._queue_label(event["queue"]), reason).inc()
+            elif kind == "task-dead-letter-deleted":
+                self.deleted.inc()
             elif kind in ("worker-online", "worker-heartbeat", "worker-offline"):
                 self._record_worker(label(event["hostname"]), kind != "worker-offline", int(event.get("active") or 0))
                 self.lag.set(max(0, self.last - event["timestamp"]))

@@ -20,6 +20,8 @@ from celery_platform.settings.values import PREFIX
 
 REQUIRED = ("application", "broker_url")
 FILES = ("tls_ca_file", "tls_cert_file", "tls_key_file")
+#: The roles write this `dead_letters_max` for no limit, because a restored runtime package could have a limit as its default.
+UNLIMITED_LETTERS = str(10**15)
 
 
 def load_settings() -> Settings:
@@ -106,6 +108,8 @@ def _values(environment: Mapping[str, str]) -> dict[str, Any]:
         if get_origin(kind) in (list, dict):
             with contextlib.suppress(ValueError):
                 values[name] = json.loads(text)
+    if values.get("dead_letters_max") == UNLIMITED_LETTERS:
+        del values["dead_letters_max"]
     return values
 
 

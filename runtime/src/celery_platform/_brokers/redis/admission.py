@@ -9,7 +9,7 @@ from celery._state import get_current_worker_task
 from kombu.utils.encoding import ensure_bytes
 
 from celery_platform._brokers.redis import overdraft
-from celery_platform._brokers.redis.lua import SCHEDULE
+from celery_platform._brokers.redis.lua import KEEP_LETTER, SCHEDULE
 from celery_platform._brokers.redis.overdraft import HALF, REFUSED, UNLIMITED, WHOLE, Command
 from celery_platform._core.constants import PING
 from celery_platform._core.messages import MALFORMED_ERRORS
@@ -48,7 +48,10 @@ def _mark_as_service(**_: object) -> None:
 
 
 def broker_share(command: Command) -> float:
-    """Return the share of the headroom for a command of the transport. Only new messages can grow without a limit."""
+    """Return the share of the headroom for a command of the transport. Only new messages and long errors can grow without a limit."""
+    if tuple(command[:2]) == ("EVALSHA", KEEP_LETTER.sha):
+        # Beyond this share, the store shortens the error and the traceback.
+        return HALF
     if command[0] != "LPUSH" and tuple(command[:2]) != ("EVALSHA", SCHEDULE.sha):
         return UNLIMITED
     try:
