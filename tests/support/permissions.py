@@ -28,11 +28,24 @@ UNPREFIXED = "unprefixed"
 PASSWORD = preflight.SECRET
 
 
-def _inventory(folder: str, broker: str, queues: tuple[str, ...]) -> preflight.Site:
+def _inventory(folder: str, broker: str, queues: tuple[str, ...], **more: object) -> preflight.Site:
     names = [f"celery_{part}_{broker}_password" for part in ("app", "producer", "monitor")] + ["rabbitmq_administrator_password"]
     groups = preflight.ONE_HOST | ({"rabbitmq": ["one"]} if broker == "rabbitmq" else {})
     variables = dict.fromkeys(names, PASSWORD) | {"celery_app_name": APPLICATION, "celery_app_queues": list(queues)}
-    return preflight.site(Path(folder), groups, **variables)
+    return preflight.site(Path(folder), groups, **variables, **more)
+
+
+def allow_producer_control(server: redis.Redis, rabbitmq: tuple[Callable[..., str], str] | None = None) -> None:
+    """Give the producer its permissions with `celery_app_producer_control`: in Redis, or with a node's control function in a vhost."""
+    with tempfile.TemporaryDirectory() as folder:
+        site = _inventory(folder, "rabbitmq" if rabbitmq else "redis", ("default",), celery_app_producer_control=True)
+        if rabbitmq:
+            control, vhost = rabbitmq
+            (rights,) = (item for item in site.value("__rabbitmq.definitions")["permissions"] if item["user"] == PRODUCER)
+            control("set_permissions", "-p", vhost, PRODUCER, rights["configure"], rights["write"], rights["read"])
+        else:
+            (rules,) = re.findall(rf"^user {PRODUCER} .*", site.render("redis/templates/users.acl.j2"), re.MULTILINE)
+            server.execute_command("ACL", "SETUSER", PRODUCER, "clearselectors", *re.findall(r"\([^)]*\)", rules))
 
 
 # --- Redis ---

@@ -254,11 +254,15 @@ class Rabbitmq(Section):
     def definitions(self) -> dict[str, Any]:
         """Everything that RabbitMQ is to have, except for the passwords."""
         settings = self.settings
-        vhosts = [Vhost(str(entry["name"]), tuple(map(str, entry["queues"]))) for entry in self._of_cluster("rabbitmq_applications")]
+        vhosts = [self._vhost(entry) for entry in self._of_cluster("rabbitmq_applications")]
         values = {name: settings.value(f"rabbitmq_{name}") for name in Limits.__dataclass_fields__}
         numbers: dict[str, Any] = {name: None if value is None else as_number(value) for name, value in values.items()}
         limits = Limits(**numbers)
         return definitions(vhosts, self.users, limits, settings.flag("rabbitmq_earlier_clients"))
+
+    def _vhost(self, application: dict[str, Any]) -> Vhost:
+        name = str(application["name"])
+        return Vhost(name, tuple(map(str, application["queues"])), self.model.site.application_flag(name, "celery_app_producer_control"))
 
     @derived
     def custom(self) -> dict[str, list[dict[str, Any]]]:

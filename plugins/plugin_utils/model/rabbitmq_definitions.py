@@ -53,6 +53,7 @@ class Vhost:
 
     name: str
     queues: tuple[str, ...]
+    producers_may_revoke: bool = False
 
 
 @dataclass(frozen=True)
@@ -168,13 +169,15 @@ def _permissions(vhosts: Sequence[Vhost], users: Sequence[Login], earlier: bool)
         entrances = [*queues, f"celery_delayed_{DELAY_LEVELS - 1}"]
         sent_to = [*(TASKS + name for name in entrances), layout.EVENTS, layout.BROADCAST_EXCHANGE, *(entrances if earlier else [])]
         letters = [LETTER_EXCHANGE, *([layout.DEAD_LETTERS] if earlier else [])]
+        controls = [layout.PAUSE_EXCHANGE, layout.REVOKE_EXCHANGE]
+        revokes = [layout.REVOKE_EXCHANGE] if vhost.producers_may_revoke else []
         rights = {
             "worker": (
                 _any_of([LANES, *TEMPORARY]),
-                _any_of([*sent_to, *letters, layout.PAUSE_EXCHANGE, layout.PERIODIC_EVENTS, layout.HELD_EXCHANGE, LANES, *TEMPORARY]),
-                _any_of([*queues, PAUSES, "held:.+", *LETTERS, *EVENT_EXCHANGES, layout.BROADCAST_EXCHANGE, *TEMPORARY]),
+                _any_of([*sent_to, *letters, *controls, layout.PERIODIC_EVENTS, layout.HELD_EXCHANGE, LANES, *TEMPORARY]),
+                _any_of([*queues, PAUSES, layout.REVOKES, "held:.+", *LETTERS, *EVENT_EXCHANGES, layout.BROADCAST_EXCHANGE, *TEMPORARY]),
             ),
-            "producer": (_any_of([MAILBOX, REPLIES]), _any_of([*sent_to, MAILBOX, REPLIES]), _any_of([REPLIES])),
+            "producer": (_any_of([MAILBOX, REPLIES]), _any_of([*sent_to, *revokes, MAILBOX, REPLIES]), _any_of([REPLIES])),
             "monitoring": (_any_of(WATCHED), _any_of(WATCHED), _any_of([*EVENT_EXCHANGES, *WATCHED])),
             "administrator": (".*", ".*", ".*"),
         }
@@ -192,7 +195,7 @@ def _policies(vhost: Vhost, limits: Limits) -> Iterator[Entry]:
         return {**place, "apply-to": "queues", "priority": priority, "definition": definition}
 
     # It matches by exclusion, so it also covers a queue that was removed from the list and still holds tasks.
-    others = ["celery_delayed_[0-9]+", *LETTERS, PAUSES, layout.HELD_INDEX, *TEMPORARY]
+    others = ["celery_delayed_[0-9]+", *LETTERS, PAUSES, layout.HELD_INDEX, layout.REVOKES, *TEMPORARY]
     tasks = {
         "delivery-limit": DELIVERY_LIMIT,
         "dead-letter-exchange": LETTER_EXCHANGE,
@@ -226,6 +229,7 @@ def _exchanges(vhost: Vhost) -> Iterator[Entry]:
         LETTER_EXCHANGE,
         layout.BROADCAST_EXCHANGE,
         layout.PAUSE_EXCHANGE,
+        layout.REVOKE_EXCHANGE,
         layout.HELD_EXCHANGE,
     ):
         yield _exchange(vhost, name, "direct")
@@ -248,6 +252,7 @@ def _queues(vhost: Vhost) -> Iterator[Entry]:
         # It holds a message while the queue is paused (_brokers/pauses/rabbitmq_store.py).
         yield queue(layout.PAUSE_PREFIX + name, BROWSED)
     yield queue(layout.HELD_INDEX, BROWSED)
+    yield queue(layout.REVOKES, layout.REVOKE_ARGUMENTS)
     for name in LETTERS:
         yield queue(name, BROWSED)
     for name in layout.DELAY_PROBES.values():
@@ -280,6 +285,7 @@ def _bindings(vhost: Vhost) -> Iterator[Entry]:
         # With kombu's `#.` in place of the delay, tasks for `mail.eu` would also reach `eu`.
         yield _binding(vhost, _delayed(-1), any_delay + name, name)
     yield _binding(vhost, layout.HELD_EXCHANGE, layout.HELD_INDEX, layout.HELD_INDEX)
+    yield _binding(vhost, layout.REVOKE_EXCHANGE, layout.REVOKES, layout.REVOKES)
     for name in LETTERS:
         yield _binding(vhost, LETTER_EXCHANGE, name, name)
     for name in layout.DELAY_PROBES.values():

@@ -230,11 +230,13 @@ class Redis(Section):
 
     def _with_grants(self, users: list[Login], in_cache: bool) -> list[Login]:
         queues = {application.name: application.queues for application in self.model.site.applications}
-        return [user | {"grants": redis_acl.grants(user, self.users, queues, in_cache, self._manages_redbeat(user))} for user in users]
+        return [user | {"grants": redis_acl.grants(user, self.users, queues, in_cache, self._extras(user))} for user in users]
 
-    def _manages_redbeat(self, user: Login) -> bool:
-        value = user.get("application") and self.model.site.application_setting(user["application"], "celery_app_producer_redbeat")
-        return str(value).lower() in ("true", "yes", "on", "1")
+    def _extras(self, user: Login) -> list[str]:
+        if not user.get("application"):
+            return []
+        extras = redis_acl.PRODUCER_EXTRAS.items()
+        return [rule for variable, rule in extras if self.model.site.application_flag(user["application"], variable)]
 
     @derived
     def replication_users(self) -> list[Login]:

@@ -98,6 +98,10 @@ REDBEAT_ENTRIES = (
     f"({_keys('redbeat:[^:]*')} +hget +hset +hsetnx +exists +del) "
     f"({_keys('redbeat::schedule')} +zadd +zrem +zrank +zrange +zrangebyscore +zcard)"
 )
+#: For producers with `celery_app_producer_control`, which store their revokes.
+REVOKES = f"({_keys(layout.REVOKES)} +zadd +zrem +zrange)"
+#: The further rule of a producer, by the variable that grants it.
+PRODUCER_EXTRAS = {"celery_app_producer_redbeat": REDBEAT_ENTRIES, "celery_app_producer_control": REVOKES}
 #: A user who can fill the cache instance can evict all other keys, so it may as well flush it, as Django's `cache.clear()` does.
 CACHE_RULES = RULES | {"cache": f"{RULES['cache']} +flushdb"}
 #: With `prefix: ""`, a cache user has all keys of that instance, so it may list them too.
@@ -148,11 +152,15 @@ def scopes(user: Mapping[str, Any], users: Sequence[Mapping[str, Any]], queues: 
 
 
 def grants(
-    user: Mapping[str, Any], users: Sequence[Mapping[str, Any]], queues: Mapping[str, Iterable[str]], in_cache: bool, redbeat: bool = False
+    user: Mapping[str, Any],
+    users: Sequence[Mapping[str, Any]],
+    queues: Mapping[str, Iterable[str]],
+    in_cache: bool,
+    extras: Iterable[str] = (),
 ) -> list[Grant]:
     """Return a user's rules for the main instance, or for the cache instance.
 
-    `redbeat` lets a producer manage RedBeat's entries. The other arguments are those of `scopes`.
+    `extras` are further rules for a producer. The other arguments are those of `scopes`.
     """
     purpose = user.get("purpose") or "application"
     if purpose == "application":
@@ -160,8 +168,8 @@ def grants(
     rule, found = (CACHE_RULES if in_cache else RULES)[purpose], []
     if in_cache and purpose == "cache" and user.get("prefix") == "":
         rule += f" {WHOLE_CACHE}"
-    if redbeat and purpose == "producer":
-        rule += f" {REDBEAT_ENTRIES}"
+    if purpose == "producer":
+        rule = " ".join([rule, *extras])
     for scope in scopes(user, users, queues):
         found.append(Grant(scope.prefix, scope.database, [*scope.queues, DIRECT_QUEUES], rule))
         # A second reset would revoke the first application's keys and channels.

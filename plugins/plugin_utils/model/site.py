@@ -223,6 +223,10 @@ class Site(Section):
         host = self.host_that_sets(application, variable)
         return self.settings.of_host(host, variable) if host else None
 
+    def application_flag(self, application: str, variable: str) -> bool:
+        """Return whether the inventory turns on a setting for an application."""
+        return str(self.application_setting(application, variable)).lower() in ("true", "yes", "on", "1")
+
     def application_accounts(self, broker: str) -> list[Account]:
         """Return the users of each application's workers and producers in a broker."""
         return [

@@ -7,7 +7,7 @@ from .grafana import Levels, Value, choice, dashboard, lines, row, stat, table
 NONE_IS_GOOD: Levels = {None: "green", 1: "red"}
 ONE_IS_GOOD: Levels = {None: "red", 1: "green"}
 #: Selects the RabbitMQ queues that hold tasks.
-TASK_QUEUES = '{queue!~"celery_delayed_.*|celeryev.*|paused:.*|held:index|scheduled:.*|.*pidbox"}'
+TASK_QUEUES = '{queue!~"celery_delayed_.*|celeryev.*|paused:.*|held:index|revoked:.*|scheduled:.*|.*pidbox"}'
 APPLICATION, TASK = choice("application", "Application", "celery_broker_up"), choice("task", "Task", "celery_tasks_total")
 #: 1 for each application whose exporter answers: there, what was never counted is 0.
 EXPORTER_UP = 'sum(up{job="celery", application=~"$application"} == 1)'

@@ -72,10 +72,10 @@ def test_cancelled_task_keeps_its_name_and_arguments(site, redis_url):
     assert (result.state, result.name, result.args, result.kwargs) == ("REVOKED", "remind", [7], {"to": "a"})
 
 
-def test_chord_member_is_not_reported_as_cancelled_without_a_worker(shop):
-    done = cli(shop, "scheduled", "cancel", "--all", "--yes", status=1)
-
-    assert done.stdout == "2 cancelled\n"
-    assert "Tasks in a chord were not cancelled. No worker replied." in done.stderr
+def test_chord_member_is_cancelled_without_a_worker(shop):
+    assert cli(shop, "scheduled", "cancel", "--all", "--yes").stdout == "3 cancelled\n"
     assert scheduled_ids(shop) == ["member"]
-    assert [shop.producer().AsyncResult(id).state for id in ("single", "grouped", "member")] == ["REVOKED", "REVOKED", "PENDING"]
+
+    cli(shop, "scheduled", "run-now", "member")
+    with shop.worker():
+        wait_for("the revoked member", lambda: shop.producer().AsyncResult("member").state == "REVOKED", why=shop.log)

@@ -257,8 +257,7 @@ def revoke(it):
     assert "revoked" in it.celery("inspect scheduled --timeout=20")
     assert it.server.keys("shop:listed:*")
     it.celery("control revoke revoked --timeout=20")
-    (key,) = it.server.scan_iter("shop:*revoked*", _type="zset")
-    return it.server.ttl(key) > 0
+    return it.server.zrange("shop:revoked:tasks", 0, -1) == [b'"revoked"']
 
 
 def round_trip(it):

@@ -5,7 +5,7 @@ import json
 import pytest
 import redis
 
-from support.permissions import APPLICATION, PRODUCER, add_redis_user, redis_denials
+from support.permissions import APPLICATION, PRODUCER, add_redis_user, allow_producer_control, redis_denials
 from support.sites import wait_for
 
 SHOP = """
@@ -61,6 +61,14 @@ def in_web_server(site, source, **settings):
 
 def test_producer_has_only_the_granted_commands(shop, redis_url, request):
     shop.set(producer_commands=json.dumps(["inspect", "revoke"]))
+    is_rabbitmq = "rabbitmq_log" in request.fixturenames
+    revoke = "from shop import app; app.control.revoke('one')"
+    assert "No worker confirmed the revoke, and it was not stored" in in_web_server(shop, revoke)
+    assert request.getfixturevalue("rabbitmq_log").denials() if is_rabbitmq else redis_denials(redis.Redis.from_url(redis_url))
+    vhost = shop.environment["CELERY_PLATFORM_BROKER_URL"].rpartition("/")[2]
+    allow_producer_control(redis.Redis.from_url(redis_url), (request.getfixturevalue("rabbitmq_node")[1], vhost) if is_rabbitmq else None)
+    assert in_web_server(shop, revoke) == ""
+
     with shop.worker("--hostname=one@shop", "--without-mingle") as worker:
         assert in_web_server(shop, CANCEL) == "[100] REVOKED\n"
         assert in_web_server(shop, SHUT_DOWN) == ""
@@ -71,7 +79,6 @@ def test_producer_has_only_the_granted_commands(shop, redis_url, request):
         for command, call in {"revoke": "revoke('one')", "stats": "inspect().stats()"}.items():
             error = in_web_server(shop, f"from shop import app; app.control.{call}", producer_commands='["ping"]')
             assert f"remote control command {command}. To allow inspect and revoke, set celery_app_producer_control" in error
-    is_rabbitmq = "rabbitmq_log" in request.fixturenames
     assert request.getfixturevalue("rabbitmq_log").denials() if is_rabbitmq else redis_denials(redis.Redis.from_url(redis_url))
 
 

@@ -8,7 +8,7 @@ import pytest
 from celery import Celery
 
 from celery_platform._control import reply_masking, validation
-from celery_platform._control.revokes import RevokeLog, stamp_pairs
+from celery_platform._control.revoke_stores import decode, revokes_in
 from celery_platform._serialization import redaction
 from celery_platform._serialization.keyring import generate_key
 from celery_platform.settings import MASK, SecretStr, Settings
@@ -45,10 +45,11 @@ def test_only_process_pools_have_a_growth_limit():
     assert problem("pool_grow", {"n": 5000}, green=True) == ""
 
 
-def test_revokes_keep_their_types_across_a_restart(tmp_path):
+def test_revokes_keep_their_types_in_the_store():
     id, stamp = uuid4(), uuid4()
-    RevokeLog(tmp_path / "revoked").append([id, *stamp_pairs({"order": [18, stamp], "shop": {"a": 1}})])
-    assert RevokeLog(tmp_path / "revoked").load() == [id, ["order", 18], ["order", stamp], ["shop", {"a": 1}]]
+    revokes = revokes_in("revoke", {"task_id": [id, 17, "17"]})
+    revokes += revokes_in("revoke_by_stamped_headers", {"headers": {"order": [18, stamp], "shop": {"a": 1}}})
+    assert list(map(decode, revokes)) == [id, 17, "17", ["order", 18], ["order", stamp], ["shop", {"a": 1}]]
 
 
 @pytest.mark.parametrize(

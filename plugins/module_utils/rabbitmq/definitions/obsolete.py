@@ -47,7 +47,7 @@ def obsolete_objects(
 
 def stranded_queues(found: Document, vhosts: set[str], cluster: Cluster) -> list[str]:
     """Return the queues of these vhosts that hold tasks or dead letters, as `vhost/queue`. Raises RabbitError."""
-    auxiliary = (*PERIODIC_SUCCESSES, layout.HELD_INDEX, *layout.DELAY_PROBES.values())
+    auxiliary = (*PERIODIC_SUCCESSES, layout.HELD_INDEX, layout.REVOKES, *layout.DELAY_PROBES.values())
     queues: set[Key] = set()
     for vhost, name in keys_of(found, "queues"):
         if vhost in vhosts and name not in auxiliary and not name.startswith(layout.PAUSE_PREFIX):

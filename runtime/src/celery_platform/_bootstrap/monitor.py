@@ -6,6 +6,7 @@ from celery import Celery
 
 from celery_platform._bootstrap import configuration, startup
 from celery_platform._brokers.redis import admission
+from celery_platform._control import revoke_sending
 from celery_platform._control.authorization import monitor_mailbox
 from celery_platform._observability import event_receivers
 from celery_platform._serialization import compression
@@ -22,6 +23,7 @@ def load_monitor(app: Celery | None = None) -> Celery:
     app = load_reader(app)
     # After install, so that the copy has the mailbox class of the Redis transport.
     app.control.mailbox = monitor_mailbox(app.control.mailbox)
+    revoke_sending.install(app, load_settings(), may_store=False)
     event_receivers.validate_monitor_events()
     return app
 

@@ -9,6 +9,7 @@ from celery_platform._brokers.rabbitmq import transport as rabbitmq_transport
 from celery_platform._brokers.redis import failover
 from celery_platform._brokers.redis import transport as redis_transport
 from celery_platform._compat import backports
+from celery_platform._control import revoke_sending
 from celery_platform._execution import coroutines
 from celery_platform._results import chords, database_chords, redis_backend, redis_chords, reuse
 from celery_platform._serialization import encryption, other_serializers
@@ -36,6 +37,7 @@ def install_client(app: Celery, settings: Settings) -> None:
     app_routing.install(app, settings)
     # The outermost layer of send_task, because it bypasses the others.
     other_brokers.install(app, settings)
+    revoke_sending.install(app, settings)
     other_serializers.install(app, settings)
     encryption.install(app, settings)
     chords.install(app, settings)

@@ -130,11 +130,11 @@ def _install_execution(app: Celery, settings: Settings) -> None:
 
 
 def _install_control(app: Celery, settings: Settings) -> None:
-    # Each of the first three subclasses the mailbox's node class. A command is authorised first, and its reply is masked last.
+    # Each of the first four subclasses the mailbox's node class. A command is authorised first, and its reply is masked last.
     scheduled_replies.install(app, settings)
+    revokes.install(app, settings)
     reply_masking.install(app, settings)
     authorization.install(app, settings)
-    revokes.install()
     ping.install(app)
 
 

@@ -60,23 +60,25 @@ def _address(scheme: object, host: str | None, port: int | None, path: str | Non
     return (host or "localhost").lower(), port or DEFAULT_PORTS.get(str(scheme)), str(path or "").strip("/") or "0"
 
 
+def is_foreign(app: Celery, connection: Any) -> bool:
+    """Return whether a connection, which may be None, leads to another broker than the deployment's."""
+    # The options are tested too, so that a task for the deployment can never skip encryption.
+    if connection is None or app.conf.broker_transport_options.keys() <= connection.transport_options.keys():
+        return False
+    address = _address(connection.transport_cls, connection.hostname, connection.port, connection.virtual_host)
+    return address not in vars(app).get(_SERVERS, ())
+
+
 def install(app: Celery, settings: Settings) -> None:
     """Make an application use its own settings for other brokers."""
-    servers = addresses(settings.broker_url)
-    vars(app)[_SERVERS] = servers
+    vars(app)[_SERVERS] = addresses(settings.broker_url)
     patches.BROKER_CONNECTION.apply(_with_own_settings)
     send = app.send_task
-
-    def is_foreign(connection: Any) -> bool:
-        # The options are tested too, so that a task for the deployment can never skip encryption.
-        if connection is None or app.conf.broker_transport_options.keys() <= connection.transport_options.keys():
-            return False
-        return _address(connection.transport_cls, connection.hostname, connection.port, connection.virtual_host) not in servers
 
     @functools.wraps(send)
     def send_task(*args: Any, **options: Any) -> Any:
         producer = given_producer(options)
-        if not is_foreign(options.get("connection") or getattr(producer, "connection", None)):
+        if not is_foreign(app, options.get("connection") or getattr(producer, "connection", None)):
             return send(*args, **options)
         if options.get("serializer") == app.conf.task_serializer:
             # The task has copied the deployment's serializer, which may encrypt.

@@ -25,6 +25,7 @@ from kombu import pidbox
 from redis.exceptions import NoPermissionError
 
 from celery_platform._brokers.options import SOCKET_TIMEOUT
+from celery_platform._control.revoke_stores import REVOKE_COMMANDS
 from celery_platform._control.validation import argument_problem, parse_command
 from celery_platform._core import layout
 from celery_platform._core.constants import PRODUCER_NAMESPACE
@@ -44,7 +45,6 @@ MONITOR_NAMESPACE = layout.MONITOR_NAMESPACE
 MONITOR_COMMANDS = frozenset({"heartbeat", "enable_events"})
 #: Celery classifies these as `inspect`, but `hello` revokes the tasks that it names, and `objgraph` writes files.
 UNSAFE_INSPECT_COMMANDS = frozenset({"hello", "objgraph"})
-REVOKE_COMMANDS = frozenset({"revoke", "revoke_by_stamped_headers", "terminate"})
 #: Celery's own commands that change state. The application's custom commands are its own responsibility.
 BUILT_IN_COMMANDS = frozenset(
     name for name, info in Panel.meta.items() if info.type == "control" and Panel.data[name].__module__ == "celery.worker.control"

@@ -1,161 +1,170 @@
-"""Persists revokes, so that a revoked task that is still queued does not run after its worker restarts.
+"""Gives a worker the revokes that are stored in the broker (revoke_stores.py).
 
-Celery keeps revokes in the memory of its workers. A starting worker fetches them from the others (mingle), so they are lost when the
-only worker restarts, or when all restart during a deploy. `--statedb` is written only on a clean shutdown, and omits stamps. Here each
-worker appends a revoke to its own file in its state directory before it replies, and reads that file at start, so revokes survive
-SIGKILL. A worker without a state directory (STATE_DIRECTORY, systemd.exec(5)) does not persist them. A revoke that is sent while no
-worker is running is lost.
-
-A worker that starts or reconnects still fetches the revokes that it missed from the others. Celery uses the `hello` command, which also
-sends them revokes. Here the worker only reads, and accepts only task IDs from the replies.
+A sender stores a revoke and then broadcasts it, and a worker opens its mailbox and then reads the store. So each revoke arrives in at
+least one way, and a task costs no lookup. This replaces Celery's exchange between starting workers (mingle).
 """
 
 from __future__ import annotations
 
-import functools
-import inspect
 import logging
+import math
 import os
-from collections.abc import Callable, Iterable, Mapping
-from pathlib import Path
+import time
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
-from urllib.parse import quote
-from uuid import UUID
 
-from celery import signals
-from celery.worker import control, state
-from kombu.utils import json
-from kombu.utils.functional import maybe_list
+from celery import Celery, bootsteps, signals
+from celery.worker import state
+from celery.worker.control import control_command
 
-from celery_platform._core import patches
-from celery_platform._core.messages import MALFORMED_ERRORS
+from celery_platform._brokers.errors import BROKER_ERRORS
+from celery_platform._compat import extensions
+from celery_platform._control import revoke_stores
+from celery_platform._control.revoke_stores import REVOKE_COMMANDS, STORED, RedisRevokes, RevokeStore, decode, revokes_in, stamp_pairs
+from celery_platform._core import layout
+from celery_platform._legacy import revokes as legacy
+from celery_platform.settings import Settings
 
 if TYPE_CHECKING:
     from celery.worker.consumer import Consumer
+    from celery.worker.request import Request
+    from kombu.asynchronous.timer import Entry
 
 logger = logging.getLogger("celery_platform.revokes")
 
-
-#: Maximum characters of a persisted revoke. A task ID has at most 255, the limit of the AMQP property correlation_id.
-MAX_ENTRY_LENGTH = 512
-
-
-class RevokeLog:
-    """A file with one revoke per line, in JSON: a task ID, or a header and its stamp, such as `["order", "7"]`.
-
-    It has at most twice as many lines as a worker remembers revokes (REVOKES_MAX), each of up to MAX_ENTRY_LENGTH characters.
-    """
-
-    def __init__(self, path: Path) -> None:
-        self.path = path
-        self.added = 0
-
-    def load(self) -> list[Any]:
-        """Return the revokes, oldest first, and compact the file to the number that a worker remembers (REVOKES_MAX).
-
-        Raises:
-            OSError: if the file cannot be read or written.
-        """
-        if not self.path.exists():
-            return []
-        lines = list(dict.fromkeys(line for line in self.path.read_text(errors="replace").splitlines() if _parse_entry(line)))
-        lines = lines[-state.REVOKES_MAX :]
-        temporary = self.path.with_name(f"{self.path.name}.new")
-        temporary.write_text("".join(f"{line}\n" for line in lines))
-        temporary.replace(self.path)
-        return [_parse_entry(line) for line in lines]
-
-    def append(self, entries: Iterable[object]) -> None:
-        """Append revokes to the file and flush them to disk. Entries longer than MAX_ENTRY_LENGTH are skipped.
-
-        Raises:
-            OSError: if the file cannot be written.
-        """
-        lines = [line for line in map(json.dumps, entries) if len(line) <= MAX_ENTRY_LENGTH]
-        with self.path.open("a") as file:
-            file.write("".join(f"{line}\n" for line in lines))
-            file.flush()
-            os.fsync(file.fileno())
-        self.added += len(lines)
-        if self.added > state.REVOKES_MAX:
-            self.load()
-            self.added = 0
+#: The control command that makes workers read the store again.
+LOAD_COMMAND = "load_revokes"
+#: Seconds that a worker waits for other readers of the store, and after which it repeats a failed reading.
+READ_WAIT, RETRY_INTERVAL = 20, 5
+#: The most seconds between a busy worker's checks of Redis, which drops broadcasts until a subscription is complete.
+POLL_INTERVAL = 1
 
 
-def _parse_entry(line: str) -> Any:
-    """Return the revoke in a line, or None if the line is invalid. A power failure can truncate the file."""
-    try:
-        entry = json.loads(line)
-    except MALFORMED_ERRORS:
-        return None
-    is_valid = isinstance(entry, str | int | UUID) or (isinstance(entry, list) and len(entry) == 2 and isinstance(entry[0], str))
-    return entry if is_valid else None
+class _Revokes:
+    """Copies the stored revokes into Celery's state."""
+
+    def __init__(self, store: RevokeStore, prefix: str) -> None:
+        self.store, self._prefix = store, prefix
+        self._stamps: set[str] = set()
+        self._digests: set[bytes] = set()
+        self._polled = -math.inf
+
+    def load(self, wait: float) -> list[str]:
+        """Apply and return all stored revokes. Raises BROKER_ERRORS."""
+        revokes = self.store.read(wait)
+        self.apply(revokes)
+        if isinstance(self.store, RedisRevokes):
+            self._digests = legacy.scheduled_digests(self.store.client, self._prefix)
+        return revokes
+
+    def apply(self, revokes: Iterable[str]) -> None:
+        """Make the worker discard the tasks that these revokes name."""
+        for revoke in revokes:
+            entry = decode(revoke)
+            if isinstance(entry, list):
+                if revoke not in self._stamps:
+                    self._stamps.add(revoke)
+                    state.revoked_stamps.setdefault(entry[0], []).append(entry[1])
+            elif entry is not None:
+                state.revoked.add(entry)
+
+    def poll(self, request: Request) -> None:
+        """Read the latest revokes from Redis when a task is received. Celery checks its state again before it runs the task."""
+        if self._digests:
+            stamps = request.stamps or {}
+            pairs = stamp_pairs({header: stamps[header] for header in request.stamped_headers or () if header in stamps})
+            if not self._digests.isdisjoint(map(legacy.digest, (request.id, *pairs))):
+                state.revoked.add(request.id)
+        if isinstance(self.store, RedisRevokes) and time.monotonic() - self._polled >= POLL_INTERVAL:
+            try:
+                self.apply(self.store.read_new())
+            except BROKER_ERRORS as error:
+                logger.warning("Cannot read the latest revokes: %s: %s", type(error).__name__, error)
+            self._polled = time.monotonic()
 
 
-def stamp_pairs(headers: Any) -> list[Any]:
-    """Return a `[header, stamp]` pair for each stamp in a mapping, or in the command line's list of `header=stamp`."""
-    mapping = headers if isinstance(headers, Mapping) else dict(header.split("=")[:2] for header in headers)
-    return [[header, stamp] for header, stamps in mapping.items() for stamp in maybe_list(stamps) or ()]
+class _Loader(bootsteps.StartStopStep):
+    """Reads the store on each connection, before the worker consumes tasks."""
 
+    requires = ("celery.worker.consumer.control:Control",)
+    timer: Entry | None = None
 
-def install() -> None:
-    """Make the worker of this process persist its revokes, and fetch those of other workers."""
-    patches.MINGLE_SYNC.apply(lambda _: fetch_revokes)
-    directory = os.environ.get("STATE_DIRECTORY", "").partition(":")[0]
-    if directory:
-        signals.worker_init.connect(
-            lambda sender, **_: persist_revokes(Path(directory, f"revoked-{quote(sender.hostname, safe='@')}")), weak=False
-        )
+    def start(self, consumer: Consumer) -> None:
+        self.stop(consumer)
+        self._load(consumer, READ_WAIT)
+        if consumer.pool.is_green and not self.timer:
+            # A greenlet opens the mailbox, and may not have finished.
+            self.timer = consumer.timer.call_after(RETRY_INTERVAL, self._load, (consumer, 0))
 
+    def stop(self, consumer: Consumer) -> None:
+        if self.timer:
+            self.timer.cancel()
+        self.timer = None
 
-def fetch_revokes(_: object, consumer: Consumer) -> None:
-    """Fetch the revoked IDs from the other workers. This replaces `Mingle.sync`, which runs before the worker consumes tasks."""
-    try:
-        replies = consumer.app.control.inspect(timeout=1.0, connection=consumer.connection).revoked() or {}
-    except consumer.connection_errors:
-        raise
-    except Exception as error:
-        logger.warning("Cannot fetch the revoked tasks from other workers: %s: %s", type(error).__name__, error)
-        return
-    for ids in replies.values():
-        if isinstance(ids, list):
-            state.revoked.update(
-                [id for id in ids[: state.REVOKES_MAX] if isinstance(id, str | int | UUID) and len(str(id)) <= MAX_ENTRY_LENGTH]
-            )
+    shutdown = stop
 
-
-def persist_revokes(path: Path) -> None:
-    """Load the saved revokes from a file, and append future revokes to it."""
-    revokes = RevokeLog(path)
-    try:
-        saved = revokes.load()
-    except OSError as error:
-        logger.error("Cannot load the saved list of revoked tasks, so they may run: %s", error)
-        saved = []
-    state.revoked.update([entry for entry in saved if not isinstance(entry, list)])
-    for header, stamp in (entry for entry in saved if isinstance(entry, list)):
-        state.revoked_stamps.setdefault(header, []).append(stamp)
-
-    def save(entries: list[object]) -> None:
+    def _load(self, consumer: Consumer, wait: float) -> None:
+        file = legacy.RevokeFile(consumer.hostname)
+        saved = [revoke for revoke in file.read() if decode(revoke) is not None]
+        consumer.revokes.apply(saved)
         try:
-            revokes.append(entries)
-        except OSError as error:
-            logger.error("Cannot save the list of revoked tasks, so it will be lost when this worker stops: %s", error)
+            stored = set(consumer.revokes.load(wait))
+            if missing := [revoke for revoke in saved if revoke not in stored]:
+                consumer.revokes.store.add(missing)
+                consumer.app.control.broadcast(LOAD_COMMAND)
+        except BROKER_ERRORS as error:
+            logger.error("Cannot use the revokes in %s, so revoked tasks may run: %s: %s", layout.REVOKES, type(error).__name__, error)
+            if not revoke_stores.is_missing(error):
+                self.timer = consumer.timer.call_after(RETRY_INTERVAL, self._load, (consumer, 0))
+        else:
+            file.mark_imported()
 
-    def save_ids(task_id: Any, **_: object) -> None:
-        save([id if isinstance(id, int | UUID) else str(id) for id in set(maybe_list(task_id) or ())])
 
-    _before_command("revoke", save_ids)
-    _before_command("terminate", save_ids)
-    _before_command("revoke_by_stamped_headers", lambda headers, **_: save(stamp_pairs(headers)))
+class _Consumer(extensions.Wrapper):
+    revokes: _Revokes
+
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        super().__init__(*arguments, **options | {"without_mingle": True})
 
 
-def _before_command(name: str, function: Callable[..., None]) -> None:
-    """Register a control command again, so that it first calls a function with the same arguments."""
-    command = control.Panel.data[name]
+@control_command(name=LOAD_COMMAND, visible=False)  # type: ignore[untyped-decorator]
+def load_revokes(worker: Any) -> dict[str, str]:
+    """Read the revokes that were copied into the store. A broadcast of old revokes would overwrite the states of their tasks."""
+    return {"ok": f"{len(worker.consumer.revokes.load(READ_WAIT))} revokes loaded"}
 
-    @control.Panel.register(name=name, **control.Panel.meta[name]._asdict())  # type: ignore[untyped-decorator]
-    @functools.wraps(command)
-    def call_both(worker: object, *args: Any, **kwargs: Any) -> Any:
-        function(**inspect.signature(command).bind(worker, *args, **kwargs).arguments)
-        return command(worker, *args, **kwargs)
+
+def install(app: Celery, settings: Settings) -> None:
+    """Make an application's workers use the store. Call this before `authorization.install`, which validates the commands."""
+    store = revoke_stores.revoke_store(app, settings)
+    if store is None:
+        return
+    revokes = _Revokes(store, settings.key_prefix)
+    base: Any = app.control.mailbox.node_cls
+
+    class RevokeNode(base):
+        def handle(self, method: str, arguments: Any = None) -> Any:
+            if method not in REVOKE_COMMANDS:
+                return super().handle(method, arguments)
+            arguments = dict(arguments or {})
+            is_stored = arguments.pop(STORED, False)
+            reply = super().handle(method, arguments)
+            try:
+                if not is_stored:
+                    revokes.store.add(revokes_in(method, arguments))
+            except BROKER_ERRORS as error:
+                logger.error("Cannot store a revoke, so it ends when this worker stops: %s: %s", type(error).__name__, error)
+                return {"error": f"revoked only until this worker stops: {error}"}
+            return reply
+
+    def poll(sender: Consumer, request: Request, **_: object) -> None:
+        if sender.app is app:
+            revokes.poll(request)
+
+    app.control.mailbox.node_cls = RevokeNode
+    extensions.add("consumer", type("Consumer", (_Consumer, extensions.Wrapper), {"revokes": revokes}), app)
+    app.steps["consumer"].add(_Loader)
+    if settings.uses_redis_broker:
+        signals.task_received.connect(poll, weak=False)
+    if "CELERY_WORKER_REVOKE_EXPIRES" not in os.environ:
+        # Once Celery's set is full, it drops all revokes that are older than three hours. A countdown can be longer.
+        state.revoked.expires = 0

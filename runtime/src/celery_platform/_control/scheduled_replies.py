@@ -1,30 +1,26 @@
-"""Remote control for the countdown and ETA tasks that wait in Redis: `scheduled`, `query_task` and revokes.
+"""Remote control for the countdown and ETA tasks that wait in Redis: `scheduled` and `query_task`.
 
-A Celery worker holds such tasks in memory and answers for them. Here no worker holds them, so:
-- For each request, one of the workers that consume a queue reports that queue's tasks. Each task appears once among the replies.
-- A revoke is also recorded in Redis, because the task may go to a worker that never received the revoke.
+A Celery worker holds such tasks in memory and answers for them. Here no worker holds them, so for each request, one of the workers that
+consume a queue reports that queue's tasks. Each task appears once among the replies.
 """
 
 from __future__ import annotations
 
 import hashlib
 import logging
-import math
-import time
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from celery import Celery, signals
+from celery import Celery
 from celery.worker import state as worker_state
 from celery.worker.request import Request
 from celery.worker.strategy import hybrid_to_proto2, proto1_to_proto2
 from kombu.utils import json
 from kombu.utils.functional import maybe_list
-from redis.exceptions import RedisError, ResponseError
+from redis.exceptions import ResponseError
 
 from celery_platform._brokers import connections
-from celery_platform._control.revokes import stamp_pairs
 from celery_platform._core.layout import tasks_key, times_key
 from celery_platform._dead_letters.model import PARKED_HEADER
 from celery_platform.settings import Settings
@@ -46,12 +42,6 @@ TIMEOUT = 3
 TICKET_EXPIRES = 600
 #: The priority of ETA tasks in a worker's timer, which Celery reports (celery/worker/strategy.py).
 TIMER_PRIORITY = 6
-#: A sorted set of revoked IDs and stamps, by the time of the revoke.
-REVOKED_KEY = "revoked:scheduled"
-#: Seconds for which that set outlives the last scheduled task, in case the task is claimed late.
-REVOKED_MARGIN = 24 * 3600
-#: Seconds that the set is kept at most. Producers can write any time, including infinity.
-MAX_EXPIRY = 10 * 365 * 24 * 3600
 
 
 class Schedule:
@@ -90,30 +80,6 @@ class Schedule:
                 texts = pipe.execute()
             yield from ((due, text) for (due, _, _), text in zip(page, texts, strict=True) if text)
 
-    def revoke(self, entries: list[Any], queues: Iterable[str]) -> None:
-        """Record task IDs or `[header, stamp]` pairs, unless these queues have no scheduled tasks."""
-        with self._client.pipeline(transaction=False) as pipe:
-            for queue in queues:
-                pipe.zrange(self._prefix + times_key(queue), -1, -1, withscores=True)
-            latest = [last[0][1] for last in pipe.execute() if last]
-        if not (latest and entries):
-            return
-        key, now = self._prefix + REVOKED_KEY, time.time()
-        with self._client.pipeline(transaction=False) as pipe:
-            pipe.zadd(key, {_member(entry): now for entry in entries})
-            pipe.expire(key, math.ceil(min(max(max(latest) - now, 0), MAX_EXPIRY)) + REVOKED_MARGIN)
-            excess = pipe.zrange(key, 0, -worker_state.REVOKES_MAX - 1).execute()[-1]
-        if excess:
-            self._client.zrem(key, *excess)
-
-    def is_revoked(self, entries: list[Any]) -> bool:
-        """Return whether any of these task IDs or `[header, stamp]` pairs is recorded."""
-        return any(self._client.zrank(self._prefix + REVOKED_KEY, _member(entry)) is not None for entry in entries)
-
-
-def _member(entry: object) -> bytes:
-    return hashlib.sha256(json.dumps(entry, sort_keys=True).encode()).digest()[:16]
-
 
 def _requests(consumer: Consumer, messages: Iterable[tuple[float, bytes]]) -> Iterator[tuple[datetime, Request]]:
     """Yield the ETA and the request of each message that a worker would accept, up to MAX_BYTES."""
@@ -147,12 +113,6 @@ def _request(consumer: Consumer, message: Message) -> Request:
     return Request(message, app=consumer.app, hostname=consumer.hostname, **options)
 
 
-def _revoked_entries(method: str, arguments: Mapping[str, Any]) -> list[Any]:
-    if method in ("revoke", "terminate"):
-        return list(maybe_list(arguments.get("task_id")) or ())
-    return stamp_pairs(arguments["headers"]) if method == "revoke_by_stamped_headers" and "headers" in arguments else []
-
-
 def install(app: Celery, settings: Settings) -> None:
     """Make workers answer for the scheduled tasks in Redis. Call this before `authorization.install`, which validates the commands."""
     if not settings.uses_redis_broker:
@@ -168,11 +128,6 @@ def install(app: Celery, settings: Settings) -> None:
             return super().dispatch(method, arguments, reply_to, ticket, **options)
 
         def handle(self, method: str, arguments: Any = None) -> Any:
-            try:
-                if entries := _revoked_entries(method, arguments or {}):
-                    schedule.revoke(entries, list(app.amqp.queues))
-            except RedisError as error:
-                logger.warning("Cannot record a revoke in Redis, so only workers that received it will honour it: %s", error)
             reply = super().handle(method, arguments)
             if method in ("scheduled", "dump_schedule") and isinstance(reply, list):
                 held = self._scheduled()
@@ -189,17 +144,4 @@ def install(app: Celery, settings: Settings) -> None:
             consumed = [queue.name for queue in consumer.task_consumer.queues] if consumer.task_consumer else []
             return _requests(consumer, schedule.messages(schedule.assign(self.ticket, consumed) if self.ticket else ()))
 
-    def check_revoked(sender: Consumer, request: Request, **_: object) -> None:
-        if (request.eta is None and not getattr(request.message, "was_held", False)) or sender.app is not app:
-            return
-        stamps = request.stamps or {}
-        pairs = stamp_pairs({header: stamps[header] for header in request.stamped_headers or () if header in stamps})
-        try:
-            if schedule.is_revoked([request.id, *pairs]):
-                # Celery checks this set again before it runs the task.
-                worker_state.revoked.add(request.id)
-        except RedisError as error:
-            logger.warning("Cannot check in Redis whether task %s is revoked: %s", request.id, error)
-
     app.control.mailbox.node_cls = ScheduleNode
-    signals.task_received.connect(check_revoked, weak=False)

@@ -230,9 +230,9 @@ EVENT_CONSUMERS = Patch(
     "A malformed event ends the receiver. Flower creates this class directly, so `app.events.receiver_cls` has no effect.",
     bug=True,
 )
-MINGLE_SYNC = Patch(
-    "celery.worker.consumer.mingle:Mingle.sync",
-    "A starting worker only reads the revoked IDs of the others. Celery's `hello` command also writes, and trusts the replies.",
+CONTROL_BROADCAST = Patch(
+    "celery.app.control:Control.broadcast",
+    "Stores a revoke in the broker before it is sent. `control_cls` comes too late if `app.control` is what configures a producer.",
 )
 
 # --- Beat ---

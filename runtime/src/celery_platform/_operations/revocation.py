@@ -14,11 +14,14 @@ from kombu import serialization
 from celery_platform._brokers import writes
 from celery_platform._brokers.errors import BROKER_ERRORS, OutcomeUnknown
 from celery_platform._brokers.redis import changes, search
+from celery_platform._control.revoke_stores import is_missing, revoke_store
+from celery_platform._control.revokes import LOAD_COMMAND, READ_WAIT
 from celery_platform._control.scheduled_tasks import ScheduledTask, ScheduledTasks
 from celery_platform._dead_letters.model import Original
 from celery_platform._operations import task_lookup
 from celery_platform._operations.task_lookup import DEAD, FINISHED, PERHAPS_REPLAYED, RUNNING, UNKNOWN, Fields
 from celery_platform.exceptions import PlatformError
+from celery_platform.settings import Settings
 
 #: Seconds to wait for workers to confirm a revoke, and for a terminated task to end.
 REPLY_TIMEOUT, STOP_TIMEOUT = 3, 10
@@ -77,6 +80,8 @@ def revoke(app: Celery, task: Fields, terminate: bool) -> str:
             raise NotRevoked(f"The task was revoked, but is still running after {STOP_TIMEOUT} s. Its pool may be unable to interrupt it.")
     if task["state"] == RUNNING:
         return "The task was revoked, and no worker reports it as running any more."
+    if not workers:
+        return "The revoke is stored, but no worker replied. If the task is still waiting, it is discarded when its turn comes."
     return f"{workers} worker{'s' * (workers > 1)} confirmed the revoke. If the task is still waiting, it is discarded when its turn comes."
 
 
@@ -115,18 +120,40 @@ def cancel(app: Celery, tasks: ScheduledTasks, selected: Iterable[ScheduledTask]
 
 
 def broadcast(app: Celery, ids: Sequence[str], terminate: bool = False) -> int:
-    """Send a revoke to all workers, and return the number that confirmed it. Raises NotRevoked or OutcomeUnknown."""
-    if not app.control.ping(timeout=REPLY_TIMEOUT, limit=1):
-        raise NotRevoked("No worker replied. Revoking a task requires a running worker.")
-    # Workers remember the revocation until the task is due, even across restarts (_control/revokes.py).
+    """Store a revoke, send it to all workers, and return the number that confirmed it. Raises NotRevoked or OutcomeUnknown."""
+    # This raises an error if the revoke is neither stored nor answered (_control/revoke_sending.py).
     with writes.unknown_if_interrupted("The tasks may have been cancelled"), writes.Write():
         answers = app.control.revoke(list(ids), terminate=terminate, reply=True, timeout=REPLY_TIMEOUT)
-    if not answers:
-        raise OutcomeUnknown("No worker confirmed the cancellation in time.")
+    if terminate and not answers:
+        raise OutcomeUnknown("The revoke is stored, but no worker confirmed in time that it has interrupted the task.")
     replies = [(worker, reply) for answer in answers for worker, reply in answer.items()]
     if failed := [f"{worker}: {reply}" for worker, reply in replies if not isinstance(reply, dict) or "ok" not in reply]:
         raise NotRevoked(f"The tasks may still run, because workers refused: {'; '.join(failed)}")
     return len(answers)
+
+
+def copy_revokes(source: Celery, source_settings: Settings, app: Celery, settings: Settings) -> None:
+    """Copy the revokes of a previous broker to the current one, and wait until its workers have read them.
+
+    Raises:
+        OutcomeUnknown: if a worker does not confirm that.
+    """
+    old, new = revoke_store(source, source_settings), revoke_store(app, settings)
+    if old is None or new is None:
+        return
+    try:
+        revokes = old.read(READ_WAIT)
+    except BROKER_ERRORS as error:
+        if is_missing(error):
+            return
+        raise
+    if not revokes:
+        return
+    new.add(revokes)
+    if workers := len(app.control.ping(timeout=REPLY_TIMEOUT)):
+        answers = app.control.broadcast(LOAD_COMMAND, reply=True, limit=workers, timeout=READ_WAIT + REPLY_TIMEOUT)
+        if sum("ok" in reply for answer in answers for reply in answer.values()) < workers:
+            raise OutcomeUnknown("No task was moved, because not all workers confirmed that they have read the revokes.")
 
 
 def _is_running(app: Celery, id: str) -> bool:

@@ -40,6 +40,7 @@ from celery_platform._dead_letters.selection import store_for
 from celery_platform._dead_letters.store import Store
 from celery_platform._operations import backlog
 from celery_platform._operations.pausing import move_pauses
+from celery_platform._operations.revocation import copy_revokes
 from celery_platform.exceptions import BadSettings, PlatformError
 from celery_platform.settings import SecretStr, Settings
 
@@ -102,6 +103,7 @@ def transfer(url: str, password: str, app: Celery, store: Store, settings: Setti
     if settings.uses_rabbitmq and settings.declare_queues:
         publishing.declare_delays(app)
     move_pauses(source, source_settings, app, settings)
+    copy_revokes(source, source_settings, app, settings)
     moved: Counter[str] = Counter()
     undeclared: set[str] = set()
     unfinished: list[str] = []
