@@ -47,7 +47,6 @@ from celery_platform._core import layout, patching
 from celery_platform._dead_letters import redis_store
 from celery_platform._dead_letters.redis_store import RedisStore
 from celery_platform._results import redis_chords
-from celery_platform.exceptions import BadSettings
 from celery_platform.settings import load_settings
 from support.brokers import lasting_redis
 from support.sentinels import MASTER, PASSWORD, Servers
@@ -993,16 +992,12 @@ def test_urls_of_redis_mean_the_transport_that_the_settings_name(shop: Site, set
     assert shop.run("python", "-c", SHOW_TRANSPORT).stdout.strip().replace(":**@", "") == shown.format(where)
 
 
-def test_an_unknown_kombu_is_refused_with_the_way_back(shop: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    for name, value in shop.environment.items():
-        monkeypatch.setenv(name, value)
-    monkeypatch.setenv("CELERY_PLATFORM_REDIS_TRANSPORT", "atomic")
-    monkeypatch.setattr(redis_transport, "version", lambda _: "5.99.0")
-    with pytest.raises(BadSettings, match=r"CELERY_PLATFORM_REDIS_TRANSPORT cannot be atomic, because .* but 5\.99\.0 is installed"):
-        redis_transport.install(shop.producer(), load_settings())
-    monkeypatch.setenv("CELERY_PLATFORM_REDIS_TRANSPORT", "kombu")
-    redis_transport.install(shop.producer(), load_settings())
-    assert TRANSPORT_ALIASES["redis"] == KOMBUS
+def test_check_fails_for_an_unsupported_kombu(shop: Site) -> None:
+    metadata = shop.folder / "kombu-5.99.0.dist-info"
+    metadata.mkdir()
+    (metadata / "METADATA").write_text("Metadata-Version: 2.1\nName: kombu\nVersion: 5.99.0\n")
+    run = shop.run("python", "-m", "celery_platform.cli", "check", check=False)
+    assert (run.returncode, "but 5.99.0 is installed. Pin kombu==5.7.*" in run.stderr) == (os.EX_CONFIG, True), run.stderr
 
 
 # --- Sentinel ---
