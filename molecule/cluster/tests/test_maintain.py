@@ -18,7 +18,7 @@ def test_maintain_renews_loads_and_backs_up_without_deploying(node, tmp_path):
         "redis_backup_recipients": [(tmp_path / "key.pub").read_text().strip()],
         "redis_backup_directory": str(tmp_path / "backups"),
     }
-    undeployed = {"pki_names": ["undeployed.example.org"], "redis_appendfsync": "always"}
+    undeployed = {"pki_names": ["undeployed.example.org"], "redis_min_replicas_max_lag": 77}
     before = processes(due), node.host.file(f"{FOLDER}/host.crt").content
 
     run = node.celery_stack("maintain", "--extra-vars", json.dumps(settings | undeployed))
@@ -30,7 +30,7 @@ def test_maintain_renews_loads_and_backs_up_without_deploying(node, tmp_path):
     assert {443, 5671, 6379, 9100, 9121, 9122, 15691, 25672, 26379} <= set(ports)
     assert (processes(due), node.host.file(f"{FOLDER}/host.crt").content) == before
     assert "undeployed" not in due.host.check_output(f"openssl x509 -text -in {FOLDER}/host.crt")
-    assert not due.host.file("/etc/redis/celery-platform.conf").contains("appendfsync.*always")
+    assert not due.host.file("/etc/redis/celery-platform.conf").contains("max-lag 77")
     assert len(list(tmp_path.glob("backups/redis-*"))) == 1
     assert "APPLICATION RESULTS" in " ".join(run.stdout.split())
     assert "critical" in run.stdout.partition("Saved")[2]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import socket
-import time
 
 import pytest
 import redis
@@ -105,7 +104,6 @@ def test_it_keeps_what_it_acknowledged_when_it_is_killed(node: Node) -> None:
     assert int(settings["maxmemory"]) > 0
 
     admin.set("test:kept", "yes")
-    time.sleep(1.5)  # appendfsync everysec
     before = node.show(SERVICE, "MainPID")
     node.host.check_output(f"systemctl kill --signal=KILL {SERVICE}")
 

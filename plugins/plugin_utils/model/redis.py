@@ -197,6 +197,50 @@ class Redis(Section):
             flows.append(Flow("cache", settings.port("redis_cache_port"), ["celery_worker", "celery_beat", "celery_producer"], ["redis"]))
         return flows
 
+    # Durability
+
+    @derived
+    def has_own_celery_clients(self) -> bool:
+        """Whether `redis_users` has logins for the team's own Celery applications, whose senders do not wait for a replica."""
+        added = [user for user in self.users if user["name"] not in self.service_users]
+        return any(user.get("purpose", "application") in ("application", "producer") for user in added)
+
+    @derived
+    def holds_tasks(self) -> bool:
+        return self.is_broker or self.has_own_celery_clients
+
+    @derived
+    def default_min_replicas(self) -> int:
+        if not self.replicated:
+            return 0
+        replicas = len(self.settings.group("redis")) - 1
+        if self.holds_tasks:
+            return max(1, replicas // 2)
+        return replicas // 2
+
+    @derived
+    def default_appendfsync(self) -> str:
+        if self.holds_tasks and not self._replica_confirms_each_task():
+            return "always"
+        return "everysec"
+
+    def _replica_confirms_each_task(self) -> bool:
+        if not self.replicated or self.has_own_celery_clients or self.settings.number("redis_min_replicas_to_write") < 1:
+            return False
+        applications = self.model.site.hosts_by_application
+        return bool(applications) and all(self._waits_for_replicas(name) for name in applications)
+
+    def _waits_for_replicas(self, application: str) -> bool:
+        for variable in ("celery_app_settings", "celery_producer_settings"):
+            host = self.model.site.host_that_sets(application, variable)
+            if not host:
+                continue
+            if self.settings.value(variable, "redis_transport", host=host, default=None) == "kombu":
+                return False
+            if self.settings.value(variable, "confirm_replicas", host=host, default=None) in (0, "0"):
+                return False
+        return True
+
     # Users
 
     @derived

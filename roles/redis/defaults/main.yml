@@ -66,11 +66,13 @@ redis_allow_lockout: false
 # Additional systemd units that must start before Redis, the cache and Sentinel, and stop after them. An example is a VPN that provides
 # `redis_address`.
 redis_after: []
-# How often Redis flushes the append-only file to disk. Choices: always, everysec.
-redis_appendfsync: everysec
-# Number of replicas that must be connected for the master to accept writes. Defaults to half of the replicas, rounded down. With three
-# hosts, writes then continue after one host fails, and an isolated master refuses writes.
-redis_min_replicas_to_write: "{{ (groups['redis'] | default([]) | length - 1) // 2 }}"
+# How often Redis flushes the append-only file to disk. Defaults to `always`, so that a power cut loses no accepted task. Defaults to
+# `everysec` if a replica confirms each task, or if Redis holds no tasks. Choices: always, everysec.
+redis_appendfsync: "{{ __redis.default_appendfsync }}"
+# Number of replicas that must be connected for the master to accept writes. Defaults to half of the replicas, rounded down, and to at least
+# one if Redis holds tasks. With three hosts, writes then continue after one host fails, and an isolated master refuses writes. With two
+# hosts, both must run.
+redis_min_replicas_to_write: "{{ __redis.default_min_replicas }}"
 # Seconds without an acknowledgement before a replica no longer counts towards `redis_min_replicas_to_write`.
 redis_min_replicas_max_lag: 5
 # Public keys for which `celery-stack backup` encrypts backups, in age (`age1…`) or SSH (`ssh-ed25519 …`) format.

@@ -153,14 +153,16 @@ argument_specs:
         elements: str
         default: []
       redis_appendfsync:
-        description: How often Redis flushes the append-only file to disk.
+        description: >-
+          How often Redis flushes the append-only file to disk. Defaults to C(always), so that a power cut loses no accepted task. Defaults
+          to C(everysec) if a replica confirms each task, or if Redis holds no tasks.
         type: str
         choices: [always, everysec]
-        default: everysec
       redis_min_replicas_to_write:
         description: >-
-          Number of replicas that must be connected for the master to accept writes. Defaults to half of the replicas, rounded down. With
-          three hosts, writes then continue after one host fails, and an isolated master refuses writes.
+          Number of replicas that must be connected for the master to accept writes. Defaults to half of the replicas, rounded down, and
+          to at least one if Redis holds tasks. With three hosts, writes then continue after one host fails, and an isolated master refuses
+          writes. With two hosts, both must run.
         type: int
       redis_min_replicas_max_lag:
         description: Seconds without an acknowledgement before a replica no longer counts towards C(redis_min_replicas_to_write).

@@ -85,8 +85,6 @@ redis_exporter_password: "{{ vault_redis_exporter_password }}"
 redis_operator_password: "{{ vault_redis_operator_password }}"
 # Defaults to half of the host's memory. At this limit, Redis rejects new data and does not evict keys.
 # redis_maxmemory: 4gb
-# `always` syncs every write to disk, so a power failure loses no data. `everysec` is faster but can lose up to a second of writes.
-# redis_appendfsync: always
 
 # --- Backups ----------------------------------------------------------------------------------------------------
 # `celery-stack backup` encrypts backups of Redis for these age or SSH public keys. Set it to [] to run without backups.
