@@ -33,7 +33,7 @@ from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
 
-from ..module_utils.health import monitoring, rabbitmq, survey
+from ..module_utils.health import logs, monitoring, rabbitmq, survey
 from ..module_utils.health.expected import Expected, Outcome
 from ..module_utils.host.checks_layout import SETTINGS
 from ..module_utils.probes import broker_status, certificate
@@ -84,6 +84,7 @@ def main() -> None:
     total = Outcome(facts={"behind": module.params["sent"] - time.time()})
     expected = Expected(**module.params["expected"], servers=json.loads(module.params["servers"]))
     probes = survey.probes_of(expected, deployed_release())
+    probes["logs"] = partial(logs.check, expected.host)
     if node := module.params["node"]:
         probes["state of rabbitmq"] = partial(rabbitmq.check, expected, partial(broker_status.read_node, module, node))
     if table := module.params["firewall"]:

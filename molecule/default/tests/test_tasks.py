@@ -138,13 +138,13 @@ def test_logs_rotated_under_a_stream_of_tasks_lose_no_line(node: Node, orders: C
     log = node.host.file("/var/log/celery/orders/critical.log")
     wait_for("the last task", lambda: f"{sent[-1]}] succeeded" in log.content_string)
     time.sleep(0.5)
-    newest = "\n".join(node.host.file(f"/var/log/celery/orders/critical.log{suffix}").content_string for suffix in ("", ".1"))
-    older = node.host.check_output("zcat /var/log/celery/orders/critical.log.2.gz /var/log/celery/orders/critical.log.3.gz")
+    files = node.host.check_output("ls /var/log/celery/orders/critical.log*").split()
+    everything = node.host.check_output("zcat -f /var/log/celery/orders/critical.log*")
     for line in (r"\] received", r" #1\] email for order", r"\] succeeded"):
-        logged = set(re.findall(rf"([0-9a-f-]{{36}}){line}", newest + older))
+        logged = set(re.findall(rf"([0-9a-f-]{{36}}){line}", everything))
         assert set(sent) - logged == set(), f"lost lines: {line}"
-    assert node.host.file("/var/log/celery/orders/critical.log.2.gz").content[:2] == gzip.compress(b"")[:2]
-    assert {node.host.file(f"/var/log/celery/orders/critical.log{suffix}").mode for suffix in ("", ".1", ".2.gz")} == {0o600}
+    assert node.host.file(files[1]).content[:2] == gzip.compress(b"")[:2]
+    assert {node.host.file(path).mode for path in files} == {0o600}
     assert [node.show(unit, "MainPID", "NRestarts") for unit in units] == before
     journal = node.host.check_output("journalctl --no-pager --output=cat --unit=celery-orders-worker@critical")
     assert all(f"[{task}] succeeded" in journal for task in sent)

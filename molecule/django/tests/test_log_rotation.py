@@ -34,7 +34,7 @@ def _restore_logs(node):
     """Append the rotated files to the current logs afterwards, because other tests look for earlier lines there."""
     yield
     node.host.check_output(
-        f'find {DIRECTORY} -name "*.log.[0-9]*" | while read -r file; do zcat -f "$file" >> "${{file%.log.*}}.log" && rm "$file"; done'
+        f'find {DIRECTORY} -name "*.log-[0-9]*" | while read -r file; do zcat -f "$file" >> "${{file%.log-*}}.log" && rm "$file"; done'
     )
 
 
@@ -58,7 +58,8 @@ def test_rotation_under_load_loses_no_line_and_restarts_no_service(node):
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as producer:
         for _ in range(ROTATIONS):
             wait_for_new_lines()
-            node.host.check_output("logrotate --force /etc/logrotate.d/celery-shop")
+            # The rotated files are named by the second.
+            node.host.check_output("sleep 1 && logrotate --force /etc/logrotate.d/celery-shop")
         wait_for_new_lines()
         sent = producer.communicate(timeout=60)[0].split()
     assert producer.returncode == 0
@@ -68,6 +69,6 @@ def test_rotation_under_load_loses_no_line_and_restarts_no_service(node):
 
     wait_for("every line of every task", lambda: not missing(), why=lambda: f"Missing of {len(sent)} tasks: {missing()}")
     assert {counts[id] for counts in logged() for id in sent} == {1}
-    assert node.host.run("zgrep --quiet %s %s", sent[0], f"{LOG}.{ROTATIONS}.gz").succeeded
+    assert node.host.run(f"zgrep --quiet %s {LOG}-*.gz", sent[0]).succeeded
     assert processes() == before
     assert "0" not in [unit["MainPID"] for unit in before]

@@ -7,7 +7,7 @@ import os
 
 from ..host import drop_ins
 from ..host.drop_ins import PLATFORM
-from ..host.ownership import LOGROTATE_SIGNATURE, UNITS, contains, remove_if_empty
+from ..host.ownership import UNITS, contains, remove_if_empty
 from ..host.systemd_units import Systemd
 from ..upgrades import steps as upgrades
 from . import timers
@@ -21,7 +21,9 @@ PRODUCER_EXEC = "/usr/local/sbin/celery-producer-exec"
 
 
 def remove_others(top: str, keep: list[str], systemd: Systemd, check: bool) -> list[str]:
-    """Stop and remove this host's applications, except those in `keep`; return their names. State and logs are kept.
+    """Stop and remove this host's applications, except those in `keep`; return their names.
+
+    State and logs are kept, and so is the logrotate rule, which deletes the logs when they expire.
 
     Raises:
         UnitError: if a unit does not stop.
@@ -42,11 +44,9 @@ def remove_others(top: str, keep: list[str], systemd: Systemd, check: bool) -> l
         home = os.path.dirname(os.path.dirname(os.path.realpath(os.path.join(own, "next", RELEASE))))
         links = [f"{home}/current", f"{own}/celery.env", f"{own}/credentials"]
         systemd.discard(*(path for path in links if os.path.islink(path) and os.readlink(path).startswith(f"{own}/")))
-        files = {
-            f"/etc/logrotate.d/celery-{name}": LOGROTATE_SIGNATURE,
-            f"/etc/tmpfiles.d/celery-{name}.conf": f"e /var/lib/celery/{name}/",
-        }
-        systemd.discard(*(path for path, signature in files.items() if contains(path, signature)))
+        tmpfiles = f"/etc/tmpfiles.d/celery-{name}.conf"
+        if contains(tmpfiles, f"e /var/lib/celery/{name}/"):
+            systemd.discard(tmpfiles)
         systemd.discard(switch_record_file(systemd, name), descriptions_file(systemd, name))
         # The proof comes last, so that the next run finishes an interrupted removal.
         systemd.discard(*(os.path.join(own, part) for part in (PREVIOUS, "revisions", "next")))

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ..host import checks_layout
-from ..host.ownership import RECORDS, UNITS, contains, installed_record, is_managed, is_own_release, takeover_record
+from ..host.ownership import LOGROTATE_SIGNATURE, RECORDS, UNITS, contains, installed_record, is_managed, is_own_release, takeover_record
 from ..host.systemd_units import DRAINED
 from .release_history import HISTORY_FILE
 
@@ -40,6 +40,7 @@ MONITOR_HOME = "/opt/celery-monitor"
 NAMED = (
     *checks_layout.FILES,
     "/usr/local/lib/celery-platform-alert-relay",
+    *("/usr/local/lib/celery-platform-drain-copy", "/var/lib/celery-platform-machine"),
     *("/etc/apt/celery-platform", "/etc/apt/apt.conf.d/60celery-platform", "/etc/apt/apt.conf.d/zz-celery-platform"),
     *("/etc/needrestart/conf.d/zz-celery-platform.conf", "/var/cache/celery-platform", "/var/lib/apt/celery-platform"),
     *("/etc/celery/celery-platform-redis-backup.prom", "/var/lib/celery-platform-backup.rdb.age"),
@@ -52,6 +53,7 @@ NAMED = (
 #: Globs of files, each with a text that proves that a role wrote the file.
 SIGNED = {
     "/usr/local/sbin/celery-exec": "celery_platform.worker:app",
+    "/etc/logrotate.d/celery-*": LOGROTATE_SIGNATURE,
     "/etc/flower/flowerconfig.py": '"flower_users"',
     "/etc/flower/flowerconfig-*.py": '"flower_users"',
     "/etc/log-forwarder/rsyslog.conf": "/var/lib/log-forwarder",

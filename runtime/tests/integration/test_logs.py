@@ -8,7 +8,7 @@ import re
 import subprocess
 import sys
 import time
-from collections import Counter, defaultdict
+from collections import Counter
 from pathlib import Path
 from typing import Any
 
@@ -163,31 +163,27 @@ def test_rotation_loses_no_line(shop: Site) -> None:
     assert shop.log().count("-end\n") == 1500
 
 
-@only_in_test_all
-def test_a_file_is_set_aside_when_it_is_too_large(shop: Site) -> None:
+def test_large_file_is_rotated_without_losing_a_line(shop: Site) -> None:
     shop.set(soft_time_limit="100", time_limit="200")
-    shop.write(SHOP + "\nfrom celery_platform._observability.logs import handlers\nhandlers.MAX_FILE_SIZE = 100_000\n")
-    file, earlier = shop.folder / "file.log", shop.folder / "file.earlier.log"
-    with shop.worker(f"--logfile={file}", "--concurrency=3"):
-        for _ in range(3):
-            shop.producer().send_task("chatter", (700,))
+    shop.write(SHOP + "\nfrom celery_platform._observability.logs import handlers\nhandlers.MAX_FILE_SIZE = 20_000\n")
+    with shop.worker(f"--logfile={shop.folder / 'file.log'}", "--concurrency=3"):
+        # A second rotation needs a new second for its name.
+        for number in range(3):
+            shop.producer().send_task("chatter", (500,), countdown=1.1 * number)
         wait_for("the end", lambda: shop.log().count("succeeded") == 3)
-        assert len(shop.log()) > 200_000
-        assert max(file.stat().st_size, earlier.stat().st_size) < 110_000
-        kept = defaultdict(list)
-        for task, number in re.findall(r"chatter (\S+) #1\] line-(\d+)-end", earlier.read_text() + file.read_text()):
-            kept[task].append(int(number))
-        # What is left of each task is the end, without a gap.
-        assert all(numbers == list(range(numbers[0], 700)) for numbers in kept.values())
-        assert sum(map(len, kept.values())) > 500
-    assert {path.name for path in shop.folder.glob("file*")} == {"file.log", "file.earlier.log"}
+
+    files = list(shop.folder.glob("file.log*"))
+    assert len(files) > 2
+    assert sum(path.read_text().count("-end\n") for path in files) == 1500
 
 
 @only_in_test_all
-def test_a_file_that_cannot_be_set_aside_holds_up_nobody(shop: Site) -> None:
+def test_failed_rotation_does_not_stop_logging(shop: Site) -> None:
     shop.set(soft_time_limit="100", time_limit="200")
-    shop.write(SHOP + "\nfrom celery_platform._observability.logs import handlers\nhandlers.MAX_FILE_SIZE = 10_000\n")
-    (shop.folder / "file.earlier.log" / "in the way").mkdir(parents=True)
+    shop.write(
+        SHOP + "\nfrom celery_platform._observability.logs import handlers\nhandlers.MAX_FILE_SIZE = 10_000\n"
+        "handlers.rotation.SUFFIX = 'x' * 300\n"
+    )
     with shop.worker(f"--logfile={shop.folder / 'file.log'}", "--concurrency=2"):
         for _ in range(2):
             shop.producer().send_task("chatter", (300,))

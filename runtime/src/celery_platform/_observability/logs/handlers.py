@@ -11,6 +11,7 @@ from logging.handlers import WatchedFileHandler
 from pathlib import Path
 from typing import Any
 
+from celery_platform._observability.logs import rotation
 from celery_platform._observability.logs.formatters import JsonFormatter, TextFormatter
 from celery_platform._observability.logs.records import Record, report_logging_error
 
@@ -52,8 +53,7 @@ class Journal(_Handler, logging.StreamHandler[Any]):
 class File(_Handler, WatchedFileHandler):
     """Writes to Celery's log file, and reopens it after logrotate has replaced it.
 
-    logrotate runs only once a day. A file that grows too large in between is renamed here, for example to `critical.earlier.log`, which
-    replaces the previous file of that name.
+    logrotate runs only once a day. A file that grows too large in between is rotated here.
     """
 
     #: Whether rotation has failed, for example because the file is a mount point or the service cannot write to its directory.
@@ -79,7 +79,7 @@ class File(_Handler, WatchedFileHandler):
         try:
             # If the path leads to a different file, another process has already rotated it.
             if path.exists() and os.path.samestat(path.stat(), os.fstat(file)):
-                path.replace(path.with_name(f"{path.stem}.earlier{path.suffix}"))
+                rotation.rotate(path)
         except OSError as error:
             self._rotation_failed = True
             report_logging_error("log file rotation", "celery_platform.logs", error)
