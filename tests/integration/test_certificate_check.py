@@ -221,3 +221,18 @@ def test_nobody_shows_anything(files: Files, server: Server) -> None:
     server.server_close()
 
     assert shows(server.address, files.certificate, files.key) is None
+
+
+def test_ca_file_without_its_root_is_refused_with_the_flags_of_python_3_13(files, monkeypatch):
+    create = ssl.create_default_context
+
+    def create_like_3_13(**options):
+        context = create(**options)
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+        return context
+
+    monkeypatch.setattr(ssl, "create_default_context", create_like_3_13)
+    # Any certificate other than a root ends a partial chain.
+    files.ca.write_bytes(GOOD.certificate)
+
+    assert check(files.certificate, files.key, files.ca, NAMES, None, ["serverAuth"]).problems

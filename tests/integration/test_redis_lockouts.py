@@ -119,6 +119,19 @@ def test_changes_of_a_server_with_tls_are_refused(host):
     assert "turns TLS off" in host.inspect()["refusals"][0]
 
 
+def test_client_of_a_kept_tls_port_is_not_refused(host):
+    port = free_port()
+    files = "tls-ca-cert-file {ca}\ntls-cert-file {certificate}\ntls-key-file {key}".format(**host.tls)
+    host.start(f"tls-port {port}", files, "tls-auth-clients no", f"requirepass {SECRET}")
+    own = host.folder / "role.conf"
+    own.write_text(f"bind 127.0.0.1\nport {host.port}\n")
+    client = host.stack.enter_context(redis.Redis("127.0.0.1", port, password=SECRET, ssl=True, ssl_ca_certs=host.tls["ca"]))
+    client.ping()
+
+    assert host.inspect(config=str(own))["refusals"] == []
+    assert "redis_bind lacks 127.0.0.1" in host.inspect(config=str(own), bind=["127.0.0.2"])["refusals"][0]
+
+
 def test_new_port_of_the_cache_is_refused(host):
     host.start()
     host.client("legacy")

@@ -12,9 +12,9 @@ ROUNDS = 10
 
 
 def client_context(ca: str | Path) -> ssl.SSLContext:
-    """Return a client's context that verifies as the brokers do, without the strict checks of RFC 5280 that Python 3.13 adds."""
+    """Return a client's context that verifies as the brokers do, also on Python 3.13, which is stricter and needs no root."""
     context = ssl.create_default_context(cafile=ca)
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    context.verify_flags &= ~(ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN)
     return context
 
 

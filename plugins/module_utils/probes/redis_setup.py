@@ -146,7 +146,13 @@ def cache_obstacles(module: AnsibleModule) -> Iterator[Obstacle]:
 
 def listener_of(arguments: dict[str, Any], port: int, variable: str) -> Listener:
     """Return how the inventory wants Redis or the cache to accept connections."""
-    return Listener(addresses_of(arguments["bind"]), port, variable, bool(arguments["server"]["tls"]), arguments["requires_certificate"])
+    has_tls = bool(arguments["server"]["tls"])
+    base_tls_port = ""
+    if variable == "redis_port":
+        base_tls_port = settings_of(configuration(arguments["base"])).get("tls-port", "")
+    if base_tls_port == str(port):
+        base_tls_port = ""
+    return Listener(addresses_of(arguments["bind"]), port, variable, has_tls, arguments["requires_certificate"], base_tls_port)
 
 
 def takeover_effects(arguments: dict[str, Any], existing: Existing) -> dict[str, list[Any]]:

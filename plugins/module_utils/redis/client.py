@@ -110,8 +110,8 @@ class Client:
         self.encrypted = bool(server["tls"])
         if files := server["tls"]:
             context = ssl.create_default_context(cafile=files["ca"])
-            # Python 3.13 would refuse CAs that Redis accepts.
-            context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+            # Python 3.13 would refuse CAs that Redis accepts, and accept a CA file without its root.
+            context.verify_flags &= ~(ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN)
             if server.get("accept_expired"):
                 context.verify_flags |= NO_CHECK_TIME
             # A certificate needs only the names that clients use, which need not include the address that the role uses.

@@ -55,16 +55,23 @@ class Listener:
     port_variable: str
     tls: bool
     requires_certificate: bool
+    #: The `tls-port` of the host's own redis.conf, which stays open unless the role turns TLS on.
+    base_tls_port: str = ""
 
     def lockout(self, local: str, old: Mapping[str, str]) -> str:
         """Return why a client that reached a server with the settings `old` at `local` (address:port) cannot reconnect, or ''."""
         address, _, port = local.rpartition(":")
+        if not self.tls and port == self.base_tls_port:
+            return self._address_lockout(address)
         if self.tls != (port == old.get("tls-port")):
             return f"redis_tls turns TLS {'on' if self.tls else 'off'}"
         if self.tls and self.requires_certificate and old.get("tls-auth-clients", "yes") != "yes":
             return "redis_tls_client_certificates requires a certificate, which it may lack"
         if port != str(self.port):
             return f"{self.port_variable} is not {port}"
+        return self._address_lockout(address)
+
+    def _address_lockout(self, address: str) -> str:
         sufficient = {address, "::" if ":" in address else "0.0.0.0"}  # noqa: S104
         # A client that resolves localhost tries both loopback addresses.
         sufficient |= {"127.0.0.1", "0.0.0.0"} if address == "::1" else set()  # noqa: S104
