@@ -208,19 +208,6 @@ def test_no_process_shows_the_login_of_a_repository_or_an_index(site: Site, monk
     assert "tok3n" not in "".join((site.release / name).read_text() for name in release_builder.PRIVATE)
 
 
-def test_a_second_login_for_a_host_stays_where_it_is_with_a_warning(tmp_path: Path) -> None:
-    write(tmp_path, dict.fromkeys(release_builder.PRIVATE, ""))
-    indexes = {"PIP_INDEX_URL": "https://a:1@example.org/x", "PIP_EXTRA_INDEX_URL": "https://b:2@example.org/y https://a:1@example.org/z"}
-    release = release_builder.Release(tmp_path, "python3", indexes | {"PIP_PROXY": "http://c:3@proxy:3128"})
-    release.hide_logins()
-
-    assert release.environment["PIP_INDEX_URL"] == "https://example.org/x"
-    assert release.environment["PIP_EXTRA_INDEX_URL"] == "https://b:2@example.org/y https://example.org/z"
-    assert "more than one login for example.org" in release.warnings[0]
-    # pip would make an argument of its own variable.
-    assert (release.environment.get("PIP_PROXY"), release.environment["https_proxy"]) == (None, "http://c:3@proxy:3128")
-
-
 @pytest.mark.usefixtures("quick")
 @only_in_test_all
 def test_pip_has_the_environment_that_is_given(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -466,3 +453,17 @@ def test_uploaded_archive_is_private_and_replaces_a_leftover(tmp_path):
     celery_build.copy_privately(tmp_path / "upload", tmp_path / "archive")
 
     assert ((tmp_path / "archive").read_text(), (tmp_path / "archive").stat().st_mode & 0o777) == ("new", 0o600)
+
+
+def test_second_login_for_a_server_is_refused(tmp_path: Path) -> None:
+    write(tmp_path, dict.fromkeys(release_builder.PRIVATE, ""))
+    indexes = {"PIP_INDEX_URL": "https://a:1@example.org/x", "PIP_EXTRA_INDEX_URL": "https://a:1@example.org/z"}
+    release = release_builder.Release(tmp_path, "python3", indexes | {"PIP_PROXY": "http://c:3@proxy:3128"})
+    release.hide_logins()
+
+    assert release.environment["PIP_EXTRA_INDEX_URL"] == "https://example.org/z"
+    # pip would make an argument of its own variable.
+    assert (release.environment.get("PIP_PROXY"), release.environment["https_proxy"]) == (None, "http://c:3@proxy:3128")
+    release = release_builder.Release(tmp_path, "python3", indexes | {"PIP_EXTRA_INDEX_URL": "https://b:2@example.org/y"})
+    with pytest.raises(release_builder.HostError, match=r"more than one login for example\.org"):
+        release.hide_logins()

@@ -74,24 +74,21 @@ def test_lock_keeper_does_not_repeat_a_password_that_has_changed(host):
     assert host.count("failures") == 1
 
 
-@pytest.mark.parametrize(
-    ("settings", "warns"),
-    [({"ansible_pipelining": True}, True), ({"ansible_pipelining": False}, False), pytest.param({}, True, marks=slow)],
-)
-def test_input_log_gets_no_secret(host, settings, warns):
+@pytest.mark.parametrize("settings", [{"ansible_pipelining": True}, pytest.param({}, marks=slow)])
+def test_input_log_gets_no_secret(host, settings):
     host.append("etc/sudoers", "Defaults log_input\nDefaults!/usr/bin/sudoreplay !log_input")
     host.variables |= settings
 
-    output = host.play(host.write("first", become=True), host.write("second", become=True))
+    host.play(host.write("first", become=True), host.write("second", become=True))
 
     assert list(host.folder.glob("io/**/log"))
     assert [text for text in (SECRET, PASSWORD, "ANSIBLE_MODULE_ARGS") if text.encode() in host.recorded_input()] == []
-    assert output.count("sudo on one records its input (log_input)") == warns
 
 
-def test_on_call_command_pipes_nothing_to_sudo_if_pipelining_is_off(host):
+@pytest.mark.parametrize("settings", [{}, pytest.param({"ansible_pipelining": False}, marks=slow)])
+def test_on_call_command_pipes_nothing_to_a_recording_sudo(host, settings):
     host.append("etc/sudoers", "Defaults log_input")
-    host.variables["ansible_pipelining"] = False
+    host.variables |= settings
 
     status, output = host.attempt(*COMMAND, "history")
 
@@ -99,10 +96,12 @@ def test_on_call_command_pipes_nothing_to_sudo_if_pipelining_is_off(host):
 
 
 @slow
-def test_unreadable_sudo_policy_is_reported(host):
-    host.append("etc/sudoers", "Defaults !root_sudo")
+def test_unreadable_sudo_policy_counts_as_recording(host):
+    host.append("etc/sudoers", "Defaults !root_sudo, log_input")
 
-    assert "unknown whether sudo records its input" in host.play(host.write("file", become=True))
+    host.play(host.write("file", become=True))
+
+    assert SECRET.encode() not in host.recorded_input()
 
 
 def test_agent_runs_with_a_sudo_password_unless_a_setting_rules_it_out(host):

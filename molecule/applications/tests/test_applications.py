@@ -101,12 +101,10 @@ def test_neither_has_a_way_to_files_or_processes_of_the_other(node: Node, one: s
         return json.loads(node.host.check_output(f"celery-exec --application {one} python -c %s {application} {pid}", TRY))
 
     # Of its own it has what it needs, so that "refused" means something.
-    assert {name for name, came in tried(one).items() if str(came).startswith("ok")} >= {"release", "state", "logs", "settings"}
+    assert {name for name, came in tried(one).items() if str(came).startswith("ok")} >= {"release", "state", "logs"}
     found = tried(other)
     found.pop("pid")
-    # The names and values in celery.env are no secrets; whoever is on the host may read them.
-    assert found.pop("settings").startswith("ok")
-    assert len(found) == 9
+    assert len(found) == 10
     assert {name: came for name, came in found.items() if came.startswith("ok: ") and came != "ok: 0"} == {}
 
 

@@ -224,7 +224,11 @@ class Release:
         return self.masked(self.execute(command))
 
     def hide_logins(self) -> None:
-        """Take logins out of all that git and pip would show as arguments, and hand them over where nobody else can read them."""
+        """Take logins out of all that git and pip would show as arguments, and hand them over where nobody else can read them.
+
+        Raises:
+            HostError: if a login cannot be hidden.
+        """
         files = {self.path / name: (self.path / name).read_text() for name in PRIVATE}
         netrc = Netrc()
         if proxy := self.environment.pop("PIP_PROXY", ""):
@@ -238,10 +242,10 @@ class Release:
             own = Path(self.environment.get("NETRC") or "~/.netrc").expanduser()
             netrc.write(self.path / "netrc", own.read_text() if own.is_file() else "")
             self.environment["NETRC"] = str(self.path / "netrc")
-        if netrc.twice:
-            self.warnings.append(
-                f"There is more than one login for {', '.join(sorted(netrc.twice))}. All users of this host can read the second login "
-                "while a package is built from source."
+        if netrc.twice and not self.uv and not self.vendor.exists():
+            raise HostError(
+                f"There is more than one login for {', '.join(sorted(netrc.twice))}, and pip would show the second to all users of this "
+                "host. Use one login for all indexes of a server, in celery_app_build_environment and in the requirements"
             )
 
     def install(self) -> None:

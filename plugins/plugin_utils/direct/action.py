@@ -53,20 +53,9 @@ class AgentAction(ActionBase):
                 self.__client = None
 
     def _check_sudo(self, variables: dict[str, Any]) -> bool:
-        """Return whether sudo records its input, and warn unless pipelining is already off. Raises as `sudo.examine` does."""
-        connection, host = self._connection, self._task.delegate_to or variables.get("inventory_hostname", "")
-        verdict = sudo.examine(self, host)
-        if verdict is sudo.Verdict.HARMLESS or not connection.has_option("pipelining") or forbids_pipelining(connection, variables):
-            return verdict is sudo.Verdict.LOGS_INPUT
-        if verdict is sudo.Verdict.UNKNOWN_POLICY:
-            problem = f"`sudo -l` failed on {host}, so it is unknown whether sudo records its input (log_input), including secrets"
-        else:
-            problem = (
-                f"sudo on {host} records its input (log_input). This run copies the collection's modules instead of piping them, but "
-                "other tasks and on-call commands can leave secrets in that log"
-            )
-        self._display.warning(f"{problem}. Set ansible_pipelining: false for the host.")
-        return verdict is sudo.Verdict.LOGS_INPUT
+        """Return whether sudo may record its input, so that modules must be copied instead of piped. Raises as `sudo.examine` does."""
+        verdict = sudo.examine(self, self._task.delegate_to or variables.get("inventory_hostname", ""))
+        return verdict is not sudo.Verdict.HARMLESS
 
     def _fits_agent(self, variables: dict[str, Any]) -> bool:
         task = self._task

@@ -19,7 +19,7 @@ from typing import Any
 
 from ...module_utils.remote import agent
 from ..operations.fleet import Call, Result, outage
-from . import sources
+from . import sources, sudo
 from .login import MAX_ERROR, WRONG_PASSWORD, Login, explained
 from .route import STARTED, Route
 
@@ -27,6 +27,8 @@ from .route import STARTED, Route
 SILENCE_SECONDS = 30
 #: Bytes of one answer.
 MAX_ANSWER = 256 * 1024**2
+#: Calls contain passwords, so none is sent to such a host.
+LOGS_INPUT = "sudo records its input (log_input), or `sudo -l` failed"
 
 Listener = Callable[[Mapping[str, Any]], None]
 
@@ -127,8 +129,12 @@ class Connection:
                 self._process = self._login.run()
                 lines = self._lines()
                 # A login script may print anything.
-                while not next(lines).endswith(STARTED.encode()):
-                    pass
+                preamble = []
+                while not (line := next(lines)).endswith(STARTED.encode()):
+                    preamble.append(line.decode(errors="replace"))
+            if sudo.verdict_on(preamble) is not sudo.Verdict.HARMLESS:
+                self._process.stdin.close()
+                raise ConnectionError(LOGS_INPUT)
             self._write(json.dumps(Path(agent.__file__).read_text()))
             next(lines)
             threading.Thread(target=self._send, daemon=True).start()

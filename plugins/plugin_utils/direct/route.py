@@ -19,6 +19,8 @@ CONNECT_SECONDS = 5
 STARTED = "celery-stack-started"
 #: Runs the program in the first line of its input. It reads no further, because the controller waits for the first heartbeat.
 BOOTSTRAP = f'import json, sys; print("{STARTED}", flush=True); exec(json.loads(sys.stdin.readline()))'
+#: As root, `sudo -l` asks for no password. The pipe keeps it from wrapping lines.
+_LIST_POLICY = '[ -z "$SUDO_USER" ] || LC_ALL=C {sudo} -n -l -U "$SUDO_USER" < /dev/null 2>&1 | sed "s/^/policy=/"'
 
 
 class UnsupportedError(Exception):
@@ -82,6 +84,13 @@ def becomes(plugin: Any) -> bool:
     return bool(constants.BECOME_ALLOW_SAME_USER or user != (become_user or "root"))
 
 
+def policy_command(become: Any) -> str:
+    """Return the shell command that prints sudo's policy for the login account, after the become plugin has made it root."""
+    if become.name != "sudo" or (become.get_option("become_user") or "root") != "root":
+        return "true"
+    return _LIST_POLICY.format(sudo=become.get_option("become_exe") or "sudo")
+
+
 def forbids_pipelining(plugin: Any, variables: Mapping[str, Any]) -> bool:
     """Return whether a setting turns pipelining off, which keeps secrets out of sudo's input log. Ansible's default does not count."""
     return not plugin.get_option("pipelining") and plugin.get_option_and_origin("pipelining", hostvars=variables)[1] != "default"
@@ -102,17 +111,23 @@ def route_of(plugin: Any, templar: Any) -> Route:
     try:
         if becomes(plugin) and forbids_pipelining(plugin, variables):
             raise UnsupportedError("uses sudo, and has pipelining turned off")
-        return route_to(plugin, python)
+        return route_to(plugin, python, lists_policy=True)
     except UnsupportedError as error:
         raise UnsupportedError(f"{variables['inventory_hostname']} {error}") from None
 
 
-def route_to(plugin: Any, python: str) -> Route:
-    """Return the route to an interpreter on a host. Raises UnsupportedError if the OpenSSH client and sudo are not enough."""
+def route_to(plugin: Any, python: str, *, lists_policy: bool = False) -> Route:
+    """Return the route to an interpreter on a host. With `lists_policy`, the output begins with that of `policy_command`.
+
+    Raises:
+        UnsupportedError: if the OpenSSH client and sudo are not enough.
+    """
     script, prompt, password = f"exec {python} -I -B -c {shlex.quote(BOOTSTRAP)}", "", ""
     if becomes(plugin):
         if plugin.become.name != "sudo":
             raise UnsupportedError(f"uses the become method {plugin.become.name}")
+        if lists_policy:
+            script = f"{policy_command(plugin.become)}; {script}"
         plugin._shell.executable = "/bin/sh"
         script = plugin.become.build_become_command(script, plugin._shell)
         prompt, password = plugin.become.prompt, str(plugin.become.get_option("become_pass") or "")

@@ -25,7 +25,7 @@ from ..operations.options import Operation, RefusedError
 from ..operations.registry import OPERATIONS
 from ..syntax.addresses import EXAMPLE
 from .batch import Batch
-from .connection import Connection, Listener, Running
+from .connection import LOGS_INPUT, Connection, Listener, Running
 from .inventory import Inventory, require
 from .lab import lab_of
 from .login import MAX_LOGINS, Login
@@ -89,7 +89,7 @@ class Session:
 
         Raises:
             RefusedError: if an option is invalid, a host belongs to another deployment, or no host can do the work.
-            UnsupportedError: if sudo requires a terminal.
+            UnsupportedError: if sudo requires a terminal, or records its input.
             AnsibleError, UndefinedError: if a setting cannot be rendered.
         """
         operation, inventory = OPERATIONS[name], self.inventory
@@ -178,6 +178,8 @@ class Session:
         down = {host: error_of(answer) for host, answer in answers.items() if "record" not in answer}
         if needy := [host for host, reason in down.items() if _NEEDS_TERMINAL.search(reason)]:
             raise UnsupportedError(f"sudo on {needy[0]} requires a terminal")
+        if logging := [host for host, reason in down.items() if LOGS_INPUT in reason]:
+            raise UnsupportedError(f"on {logging[0]}, {LOGS_INPUT}")
         try:
             deployment = self._checks(self._hosts[0]).deployment(answers)
         except AnsibleActionFail as error:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import re
+from collections.abc import Iterable
 from enum import StrEnum
 from typing import Any
 
@@ -11,10 +12,8 @@ from ansible.errors import AnsibleError
 
 from .. import remote_shell
 from ..run import run_state
-from .route import becomes
+from .route import becomes, policy_command
 
-#: As root, `sudo -l` asks for no password. The pipe keeps it from wrapping lines.
-_LIST_POLICY = '[ -z "$SUDO_USER" ] || LC_ALL=C {sudo} -n -l -U "$SUDO_USER" 2>&1 | sed "s/^/policy=/"'
 #: sudo ends with this line, instead of asking again, if `passwd_tries` is 1.
 _LAST_ATTEMPT = re.compile(r"^sudo: \d+ incorrect password attempt", re.MULTILINE)
 
@@ -54,9 +53,7 @@ def _account(connection: Any, host: str) -> str:
 
 
 def _ask(action: Any) -> Verdict:
-    become = action._connection.become
-    is_sudo_to_root = become.name == "sudo" and (become.get_option("become_user") or "root") == "root"
-    script = _LIST_POLICY.format(sudo=become.get_option("become_exe") or "sudo") if is_sudo_to_root else "true"
+    script = policy_command(action._connection.become)
     try:
         result = remote_shell.run_once(action, script)
     except AnsibleError as error:
@@ -65,7 +62,12 @@ def _ask(action: Any) -> Verdict:
         raise
     if result["rc"] and _LAST_ATTEMPT.search(f"{result['stdout']}\n{result['stderr']}"):
         return Verdict.WRONG_PASSWORD
-    policy = [line.removeprefix("policy=").strip() for line in result["stdout_lines"] if line.startswith("policy=")]
+    return verdict_on(result["stdout_lines"])
+
+
+def verdict_on(output: Iterable[str]) -> Verdict:
+    """Return the verdict on the output lines of `policy_command`."""
+    policy = [line.removeprefix("policy=").strip() for line in output if line.startswith("policy=")]
     if policy and not any(" may run the following commands " in line for line in policy):
         return Verdict.UNKNOWN_POLICY
     return Verdict.LOGS_INPUT if logs_input(policy) else Verdict.HARMLESS

@@ -168,6 +168,47 @@ def test_no_end_of_a_task_reveals_its_arguments(site, redis_url, webhook, pool, 
     assert (site.folder / "caught").read_text().split() == [SECRET, SECRET]
 
 
+QUOTING_ERRORS = """
+from pydantic import BaseModel
+
+class Login(BaseModel):
+    user: str
+    password: str
+
+@app.task(name="validates", pydantic=True)
+def validates(login: Login): pass
+@app.task(name="wraps")
+def wraps(login):
+    try:
+        Login(**login)
+    except ValueError as error:
+        raise RuntimeError("invalid") from error
+@app.task(name="quotes", bind=True)
+def quotes(self, login):
+    self.send_event("task-progress", urls=["/?key=" + os.environ["MAPS_KEY"]])
+    self.retry(exc=OSError("/?key=" + os.environ["MAPS_KEY"]), countdown=0, max_retries=1)
+"""
+
+
+def test_errors_reveal_no_secret_or_validated_argument(site, redis_url):
+    site.write(SHOP + QUOTING_ERRORS)
+    site.set(broker_url=f"{redis_url}/0", queues='["default"]', secret_variables='["MAPS_KEY"]')
+    site.environment["MAPS_KEY"] = "k3y0f7h3map"
+    for name in ("validates", "wraps", "quotes"):
+        site.producer().send_task(name, [{"password": SECRET}])
+    with redis.Redis.from_url(redis_url).pubsub(ignore_subscribe_messages=True) as subscription:
+        subscription.psubscribe("*celeryev*")
+        subscription.get_message(timeout=30)
+        with site.worker("--without-mingle", "--task-events"):
+            wait_for("the dead letters", lambda: site.log().count("stored as a dead letter") >= 3, why=site.log)
+        events = ""
+        while message := subscription.get_message(timeout=0.2):
+            events += base64.b64decode(json.loads(message["data"])["body"]).decode()
+
+    assert all(text in events for text in ("Field required", "task-progress", "task-retried"))
+    assert re.findall(f".{{0,80}}(?:{SECRET}|k3y0f7h3map)", events + site.log()) == []
+
+
 @pytest.mark.slow
 def test_exhausted_retries_show_arguments_if_they_are_logged(site, redis_url):
     site.write(SHOP)

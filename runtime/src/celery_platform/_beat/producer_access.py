@@ -10,14 +10,15 @@ from typing import Any
 
 from redis.exceptions import NoPermissionError
 
-from celery_platform._beat import daylight_saving
+from celery_platform._beat import daylight_saving, redbeat_encryption
 from celery_platform._core import patches
 from celery_platform.exceptions import UnsupportedVersion
 from celery_platform.settings import Settings
 
 
 def install(settings: Settings) -> None:
-    """Extend RedBeat's Redis client, if RedBeat is installed and the deployment has a Redis."""
+    """Extend RedBeat's serializer and Redis client, if RedBeat is installed."""
+    redbeat_encryption.install(settings)
     # Saving an entry computes its next run, which must agree with beat's calculation.
     correct_schedules = functools.cache(lambda: daylight_saving.install(settings))
 

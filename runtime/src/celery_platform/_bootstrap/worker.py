@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from celery import Celery
 
-from celery_platform._beat import daylight_saving, ticks, tracking
+from celery_platform._beat import daylight_saving, redbeat_encryption, ticks, tracking
 from celery_platform._beat import service as beat_service
 from celery_platform._bootstrap import configuration, discovery, django_setup, duplicate_apps, importing, overrides, pools, startup
 from celery_platform._brokers import options, outages
@@ -159,3 +159,4 @@ def _install_beat(app: Celery, settings: Settings) -> None:
     tracking.install(app, settings)
     # After watchdog and ticks: its beat_init receiver blocks a standby until it gets RedBeat's lock.
     daylight_saving.install(settings)
+    redbeat_encryption.install(settings)

@@ -24,6 +24,8 @@ MIN_SECRET_LENGTH = 4
 ORDINARY = re.compile(r"[A-Z]?[a-z]{1,12}|[0-9]{1,6}")
 #: Matches the password in a URL, even if it contains an unencoded @, or a / that does not follow a port.
 URL_PASSWORD = re.compile(r"""(?<=://)([^\s:/'"\[]{0,256}):(?:[^\s/'"]*|(?!//|\d+[^\w+])[^\s@'"]{0,256})@""")
+#: Matches the value that pydantic quotes in a validation error. pydantic shortens it to about 50 characters.
+PYDANTIC_INPUT = re.compile(r"(?<=, input_value=).{0,200}?(?=, input_type=|\Z)", re.DOTALL)
 
 
 def password_parts(password: str) -> set[str]:
@@ -51,7 +53,11 @@ def secrets_of(settings: Settings) -> set[str]:
 
 
 def masker(settings: Settings) -> Mask:
-    """Return a function that replaces URL passwords and all secrets of this process with asterisks."""
+    """Return a function that replaces URL passwords and all secrets of this process with asterisks.
+
+    If task arguments are hidden, so are the values that pydantic's errors quote.
+    """
+    hides_arguments = settings.encryption != "off" or not settings.log_arguments
     forms = {
         form
         for text in secrets_of(settings)
@@ -67,6 +73,8 @@ def masker(settings: Settings) -> Mask:
             if form in text:
                 text = secrets.sub(MASK, text)
                 break
+        if hides_arguments and "input_value=" in text:
+            text = PYDANTIC_INPUT.sub(MASK, text)
         return URL_PASSWORD.sub(rf"\1:{MASK}@", text) if "://" in text else text
 
     return mask

@@ -263,6 +263,14 @@ REDBEAT_ENCODER = Patch(
     "RedBeat does not store `fold`, so it confuses the two occurrences of a time in the repeated hour.",
     bug=True,
 )
+REDBEAT_ENCODE_ENTRY = Patch(
+    "redbeat.decoder:RedBeatJSONEncoder.encode",
+    "Encrypts the arguments of an entry. RedBeat has no setting for its serializer.",
+)
+REDBEAT_DECODE_ENTRY = Patch(
+    "redbeat.decoder:RedBeatJSONDecoder.decode",
+    "Decrypts the arguments of an entry.",
+)
 REDBEAT_CLIENT = Patch(
     "redbeat.schedulers:RetryingConnection",
     "Names the missing setting when Redis denies a producer access to RedBeat's entries. RedBeat has no hook for its client.",

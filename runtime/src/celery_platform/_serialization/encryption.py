@@ -1,7 +1,8 @@
 """Registers the serializer that encrypts task messages and results as JSON.
 
 Encryption (CELERY_PLATFORM_ENCRYPTION) covers the bodies of task messages and whole results: state, result, traceback, children, and the
-fields that `result_extended` adds. It does not cover the data that a broker or a monitor needs: task names and IDs, times, retries,
+fields that `result_extended` adds. It also covers the arguments in RedBeat's entries (_beat/redbeat_encryption.py).
+It does not cover the data that a broker or a monitor needs: task names and IDs, times, retries,
 priorities, stamps and the application's custom headers. Remote control, events and beat's schedule file are not encrypted either.
 Compression gains nothing, because ciphertext does not compress.
 

@@ -33,6 +33,7 @@ HEADER_SIZE = len(VERSION) + KEY_ID_SIZE + LABEL_SIZE
 
 #: The kinds of subject. A subject is one of these, followed by names and IDs.
 TASK, RESULT, GROUP, CHORD, DEAD_LETTER = "task", "result", "group", "chord", "dead letter"
+PERIODIC_TASK = "periodic task"
 #: The current subject's label. If it is None, any label is accepted: a pool process only gets data that its worker has verified.
 _label: ContextVar[bytes | None] = ContextVar("label", default=None)
 

@@ -18,6 +18,7 @@ from kombu.pidbox import Node
 from celery_platform._compat import extensions, mailbox
 from celery_platform._core import patches
 from celery_platform._core.constants import PRODUCER_REPLIES
+from celery_platform._core.masking import Mask, masked, masker
 from celery_platform.settings import MASK, Settings
 
 if TYPE_CHECKING:
@@ -29,15 +30,20 @@ if TYPE_CHECKING:
 HEADER_FIELDS = frozenset({"argsrepr", "kwargsrepr"})
 REPLY_FIELDS = frozenset({"args", "kwargs"})
 EVENT_FIELDS = frozenset({"args", "kwargs", "result"})
+#: The fields of task events that monitors match and count. Secrets are masked in all other fields, as in logs.
+PLAIN_EVENT_FIELDS = frozenset(
+    {"uuid", "name", "root_id", "parent_id", "retries", "eta", "expires", "queue", "exchange", "routing_key", "runtime", "pid", "hostname"}
+)
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Hide task arguments and results, unless `log_arguments` is set and encryption is off."""
+    """Mask secrets in events. Hide task arguments and results too, unless `log_arguments` is set and encryption is off."""
     encrypted = settings.encryption != "off"
+    hides_arguments = encrypted or not settings.log_arguments
+    extensions.extend_dispatcher(app, _masking_dispatcher(masker(settings), EVENT_FIELDS if hides_arguments else frozenset()))
     if encrypted:
         extensions.add("consumer", RedactingConsumer, app)
-    if encrypted or not settings.log_arguments:
-        extensions.extend_dispatcher(app, RedactingDispatcher)
+    if hides_arguments:
         mailbox.change(app, node_cls=RedactingNode if encrypted else MonitorRedactingNode)
         patches.TASK_RETRY.apply(_masking_last_retry)
         patches.REDIS_PIPELINE_ERROR.apply(_omitting_values)
@@ -80,16 +86,21 @@ def _redacted(fields: Mapping[str, Any], names: frozenset[str]) -> dict[str, Any
     return {**fields, **dict.fromkeys(names.intersection(fields), MASK)}
 
 
-class RedactingDispatcher(EventDispatcher):
-    """Masks the arguments and results in task events."""
+def _masking_dispatcher(mask: Mask, hidden: frozenset[str]) -> type[EventDispatcher]:
+    def shown(fields: dict[str, Any]) -> dict[str, Any]:
+        result = dict(fields)
+        for name in fields.keys() - PLAIN_EVENT_FIELDS:
+            result[name] = MASK if name in hidden else masked(fields[name], mask)
+        return result
 
-    def send(self, type: str, **fields: Any) -> Any:
-        """Send an event."""
-        return super().send(type, **(_redacted(fields, EVENT_FIELDS) if type.startswith("task-") else fields))
+    class MaskingDispatcher(EventDispatcher):
+        def send(self, type: str, **fields: Any) -> Any:
+            return super().send(type, **(shown(fields) if type.startswith("task-") else fields))
 
-    def publish(self, type: str, fields: dict[str, Any], producer: Producer, **options: Any) -> Any:
-        """Send an event with the caller's producer."""
-        return super().publish(type, _redacted(fields, EVENT_FIELDS) if type.startswith("task-") else fields, producer, **options)
+        def publish(self, type: str, fields: dict[str, Any], producer: Producer, **options: Any) -> Any:
+            return super().publish(type, shown(fields) if type.startswith("task-") else fields, producer, **options)
+
+    return MaskingDispatcher
 
 
 class RedactingNode(Node):
