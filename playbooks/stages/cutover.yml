@@ -47,6 +47,7 @@
             application: "{{ __migrate.application }}"
             host: "{{ inventory_hostname }}"
             timeout: "{{ migrate_stop_timeout }}"
+          register: __migrate_stopped
 
         # RabbitMQ shows a worker's tasks only once the worker has returned them.
         - name: Read the old servers
@@ -124,6 +125,17 @@
           block:
             - name: Run the deploy commands
               ansible.builtin.import_role: {name: celery_platform.stack.celery_app, tasks_from: migrate.yml}
+
+            # The runtime package reads this file when beat starts (_beat/imported_runs.py).
+            - name: Copy the old beat's last run times
+              ansible.builtin.command:
+                argv: [env, CELERY_REVISION=next, celery-exec, --application, "{{ celery_app_name }}", sh, -c, cat > ~/beat-last-runs.json]
+                stdin: "{{ __last_runs | to_json }}"
+              vars:
+                __last_runs: "{{ ansible_play_hosts | map('extract', hostvars) | map(attribute='__migrate_stopped.last_runs', default={})
+                  | combine }}"
+              changed_when: true
+              when: "'celery_beat' in group_names and __last_runs | length > 0"
 
             - name: Start the new revision
               ansible.builtin.import_role: {name: celery_platform.stack.celery_app, tasks_from: activate.yml}

@@ -45,6 +45,10 @@ report:
   returned: for rollback and verify
   type: list
   elements: str
+last_runs:
+  description: The Unix time of each periodic task's last run, from the schedule files of the stopped beats.
+  returned: for stop
+  type: dict
 stopping:
   description: Whether an old service is still finishing its tasks.
   returned: for rollback
@@ -75,7 +79,10 @@ def run_step(module: AnsibleModule) -> dict[str, Any]:
         cutover.begin([entry["address"] for entry in own], options["broker"], has_workers, audit_log.DIRECTORY)
         return {}
     if options["step"] == "stop":
-        return {"changed": cutover.stop(options["timeout"])}
+        changed, last_runs = cutover.stop(options["timeout"]), cutover.last_runs()
+        if last_runs == {}:
+            module.warn("The old beat has no schedule file that can be read. Unless it uses django-celery-beat, its intervals start again.")
+        return {"changed": changed, "last_runs": last_runs or {}}
     if options["step"] == "commit":
         for warning in cutover.commit():
             module.warn(warning)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import subprocess
 import sys
+import time
 from types import SimpleNamespace
 
 import pytest
@@ -130,6 +131,7 @@ def hold(old, file):
 def test_only_proven_or_named_services_are_selected(site):
     both = ["supervisor:beat", "supervisor:worker"]
     assert [len(Table.read().services_of(name)) > 0 for name in ("shop.celery:app", "shopping")] == [True, False]
+    assert Table.read().services_of("shop", ["beat"])
     assert outcome(site.select()) == (both, "")
     assert outcome(site.select("supervisor:shop:*", "supervisor:beat")) == (both, "")
     assert outcome(site.select(database=3)) == ([], "")
@@ -158,6 +160,7 @@ def test_running_task_finishes_and_only_celery_programs_stay_stopped(site):
     cutover = site.begin()
     assert cutover.stop(120)
     assert site.old.records("ran") == {task: 1}
+    assert time.time() - 600 < cutover.last_runs()["celery.backend_cleanup"] < time.time()
     cutover.commit()
     assert site.control("pid", "shop:web") == web
     assert [process for process in Table.read().values() if process.kind] == []

@@ -131,12 +131,25 @@ def test_ordering_cycle_is_found_through_other_units():
     assert names_in(r'a.service "srv-my\\x2ddata.mount"') == ["a.service", r"srv-my\x2ddata.mount"]
 
 
-def test_shell_syntax_without_a_shell_is_reported(tmp_path):
-    assert shell_syntax(["sh -c 'psql $URL && b'", "echo '$5' $OTHER"], ["URL"]) == []
+@pytest.mark.parametrize(
+    ("command", "found"),
+    [
+        ("sh -c 'psql $URL && b'", []),
+        ("""awk '$5 > 1' '$URL' "a && b" \\; https://example.org/?a=1&b=2 pa$$word""", []),
+        ('psql "$URL" --command "select $func"', ["$URL"]),
+        ("a&&b; c >log 2>&1 | d $OTHER $(date)", ["&&", ";", ">", "2>&", "|", "$(", "$OTHER"]),
+    ],
+)
+def test_shell_syntax_is_recognised(command, found):
+    assert shell_syntax([command], ["URL"]) == found
+
+
+def test_shell_syntax_without_a_shell_is_refused(tmp_path):
     here = site(tmp_path, celery_app_deploy_commands=["psql ${URL} && b"], celery_app_environment={"URL": "x"})
 
-    assert here.judge() == []
-    assert [warning for warning in here.warnings if "literal text: $URL &&" in warning]
+    [problem] = map(str, here.judge())
+
+    assert all(text in problem for text in ("celery_app_deploy_commands", "&&", "$URL", "sh -c '"))
 
 
 def test_broker_url_reaches_the_variables_of_the_application(tmp_path):

@@ -31,7 +31,7 @@ SETTINGS = {
 WORKERS = [{"name": "mail", "arguments": ["--prefetch-multiplier=4", "--queues=other", "worker.task_acks_late=no"]}]
 COMPANIONS = [{"name": "sweep", "schedule": "daily"}, {"name": "web", "hosts": "other"}]
 DEBIAN = {"distribution": "Debian", "distribution_major_version": "13", "architecture": "../x86_64"}
-PLAIN_BEAT = {"host": {"plain_celery": ["beat.service"]}}
+PLAIN_BEAT = {"host": {"plain_celery": ["beat.service"], "plain_beats": ["beat.service"]}}
 
 
 def probe(**ownership):

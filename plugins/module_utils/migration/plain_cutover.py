@@ -23,7 +23,7 @@ from ..host.systemd_units import Systemd, UnitError, replace_file
 from ..host.text import counted
 from ..releases import timers
 from ..releases.revisions import linked_units, locked, remove_unit
-from . import plain_control, plain_services
+from . import plain_control, plain_schedule, plain_services
 from .plain_celery import Source, listed, shown
 from .plain_processes import ServiceError, Table
 from .plain_services import Shutdown
@@ -111,12 +111,19 @@ class Cutover:
         with self._journal(OPEN) as journal:
             table, begun = Table.read(), [Shutdown(**fields) for fields in journal["shutdowns"]]
             shutdowns = [shutdown for address in journal["services"] for shutdown in plain_services.plan_shutdowns(table, address)]
+            processes = table.tree(*(pid for shutdown in shutdowns for pid, _, _ in shutdown.main))
+            journal["schedule_files"] = [*journal.get("schedule_files", []), *plain_schedule.candidates(processes)]
             for shutdown in plain_services.begin([shutdown for shutdown in shutdowns if shutdown not in begun]):
                 begun = [*(other for other in begun if other.address != shutdown.address), shutdown]
                 journal["shutdowns"] = list(map(asdict, begun))
                 _write(self._path, journal)
             plain_services.wait(table, begun, seconds, lambda: _is_held(Path(journal["lease"])))
         return bool(shutdowns)
+
+    def last_runs(self) -> dict[str, float] | None:
+        """Return the last run times of the beats that `stop` has stopped, by entry; None if it has stopped no beat."""
+        files = self._read().get("schedule_files")
+        return plain_schedule.last_runs(files) if files else None
 
     def commit(self) -> list[str]:
         """Disable the old services, and return warnings. If this fails, they stay stopped, and the next run disables them."""

@@ -9,7 +9,7 @@ import ipaddress
 import os
 import re
 import struct
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -146,7 +146,9 @@ class Process:
         entries = self._private("environ", Path.read_bytes, b"").decode(errors="replace").split("\0")[:-1]
         return dict(entry.partition("=")[::2] for entry in entries) if all(re.match(r"[^\s=]+=", entry) for entry in entries) else {}
 
-    def _sockets(self, inode_column: int, *tables: str) -> Iterator[list[str]]:
+    def open_files(self) -> set[str]:
+        """Return the targets of the file descriptors: paths, and names such as `socket:[inode]`."""
+
         def targets(folder: Path) -> set[str]:
             found = set()
             for link in folder.iterdir():
@@ -154,7 +156,10 @@ class Process:
                     found.add(os.readlink(link))
             return found
 
-        files: set[str] = self._private("fd", targets, set())
+        return self._private("fd", targets, set())
+
+    def _sockets(self, inode_column: int, *tables: str) -> Iterator[list[str]]:
+        files = self.open_files()
         for table in tables:
             with suppress(OSError):
                 rows = map(str.split, Path(f"/proc/{self.pid}/net/{table}").read_text(errors="replace").splitlines())
@@ -208,10 +213,10 @@ class Table(dict[int, Process]):
         by_pid = {process.pid: process for process in processes}
         return [process for process in by_pid.values() if by_pid.keys().isdisjoint(self.ancestors(process))]
 
-    def services_of(self, application: str) -> list[str]:
+    def services_of(self, application: str, kinds: Collection[str] = (WORKER, EMBEDDED, BEAT)) -> list[str]:
         """Return the units, or else the PIDs, of the workers and beats that run the package of an application such as `shop.celery:app`."""
         package = re.split("[.:]", application)[0]
-        main = self.topmost(process for process in self.values() if process.kind in (WORKER, EMBEDDED, BEAT))
+        main = self.topmost(process for process in self.values() if process.kind in kinds)
         return sorted({process.unit or f"pid:{process.pid}" for process in main if process.application.partition(".")[0] == package})
 
     def divide(self, members: list[Process]) -> tuple[list[Process], list[Process]]:

@@ -17,7 +17,7 @@ from ..host import safe_paths, systemctl
 from ..host.addresses import is_own, resolve
 from ..host.listeners import LISTEN, sockets_in
 from ..host.ownership import is_managed
-from ..migration.plain_processes import Table
+from ..migration.plain_processes import BEAT, EMBEDDED, Table
 
 #: dpkg's list of packages (dpkg(1)).
 STATUS = Path("/var/lib/dpkg/status")
@@ -199,6 +199,12 @@ ARGUMENTS = {
 }
 
 
+def plain_services(application: str) -> dict[str, list[str]]:
+    """Return the services that run an application on plain Celery, and those of them that send its schedule."""
+    table = Table.read() if application else Table()
+    return {"plain_celery": table.services_of(application), "plain_beats": table.services_of(application, (BEAT, EMBEDDED))}
+
+
 def probe(module: AnsibleModule) -> dict[str, Any]:
     """Return the module's result."""
     asked = module.params
@@ -221,6 +227,6 @@ def probe(module: AnsibleModule) -> dict[str, Any]:
         "pythons": {python: version for python in dict.fromkeys(asked["pythons"]) if (version := python_version(module, python))},
         "running": [unit for unit in asked["running"] if is_running(systemctl.run(module, *state, unit).output)],
         "groups": {group: members(group) for group in asked["groups"]},
-        "plain_celery": Table.read().services_of(asked["plain_celery"]) if asked["plain_celery"] else [],
+        **plain_services(asked["plain_celery"]),
         "units": [found | {"lacks": lacking(module, found, asked["python_modules"], asked["python_path"])} for found in services],
     }

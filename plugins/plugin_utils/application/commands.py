@@ -11,7 +11,10 @@ from ...module_utils.host.text import printable
 
 #: The lines of a failed command's output that are shown.
 OUTPUT_LINES = 40
-SHELL_OPERATORS = {"&&", "||", "|", "&", "<", ">", ">>", "2>", "2>&1"}
+QUOTED = re.compile(r"""\\.|"(?:\\.|[^"\\])*"|'[^']*'""", re.DOTALL)
+#: An operator at the start of a word, or a semicolon at its end. Within a word, as in a URL or `celery>=5`, it is meant literally.
+OPERATOR = re.compile(r"(?<!\S)(?:\d?[<>|&]+|\$\()|&&|;(?!\S)")
+VARIABLE = re.compile(r"\$\{?([A-Za-z_]\w*)")
 
 
 def _words(command: str) -> list[str]:
@@ -27,14 +30,23 @@ def invalid_commands(commands: Iterable[str]) -> list[str]:
 
 
 def shell_syntax(commands: Iterable[str], variables: Iterable[str]) -> list[str]:
-    """Return the operators, and the references to these variables, that the commands would pass on as plain text."""
+    """Return the operators and the variables that only a shell would interpret. Quoted and escaped text is meant literally.
+
+    Within double quotes, only the application's `variables` count: other names may belong to the language of the argument.
+    """
     known = set(variables)
     found = []
-    for words in map(_words, commands):
+    for command in map(str, commands):
+        unquoted = QUOTED.sub("_", command)
+        found += OPERATOR.findall(unquoted)
         # The script of `sh -c` has its own interpreter.
-        if not any(re.fullmatch(r"-[a-z]*c", word) for word in words):
-            found += [f"${name}" for word in words for name in re.findall(r"\$\{?(\w+)", word) if name in known]
-        found += [word for word in words if word in SHELL_OPERATORS]
+        if any(re.fullmatch(r"-[a-z]*c", word) for word in _words(command)):
+            continue
+        names = VARIABLE.findall(unquoted)
+        for text in QUOTED.findall(command):
+            if text.startswith('"'):
+                names += [name for name in VARIABLE.findall(text) if name in known]
+        found += [f"${name}" for name in names if name in known or name.isupper()]
     return list(dict.fromkeys(found))
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
+from ...module_utils.migration.plain_services import full_name
 from .inputs import UndefinedError
 from .section import Section, derived
 from .site import Application
@@ -68,6 +69,19 @@ class Migration(Section):
         # A host without the application's services does not show whether the application is deployed.
         probes = [probe] if self.settings.host in hosts else [probe.of(host) for host in hosts if host in self.settings.play_hosts]
         return probe.plain_celery if probes and not any(name in one.applications for one in probes) else []
+
+    @derived
+    def competing_beats(self) -> list[str]:
+        """Those of `competitors` that would send the schedule beside the application's new beat."""
+        if not self.competitors:
+            return []
+        hosts = self.model.site.service_hosts_by_application[self.settings.text("celery_app_name")]
+        if set(hosts).isdisjoint(self.settings.group("celery_beat")):
+            return []
+        ignored = self.settings.value("migrate_ignore_units", default=[])
+        names = ignored.split(",") if isinstance(ignored, str) else ignored
+        ignored_units = {full_name(name) for name in names}
+        return [unit for unit in self.model.probe.optional.plain_beats if unit not in ignored_units]
 
     @derived
     def variables(self) -> list[str]:

@@ -62,6 +62,7 @@ class Probe(Section):
     listening = found(dict[str, list[int]], "host.listening")
     missing_packages = found(list[str], "host.missing_packages")
     paths = found(list[str], "host.paths")
+    plain_beats = found(list[str], "host.plain_beats")
     plain_celery = found(list[str], "host.plain_celery")
     ports = found(dict[str, int], "host.ports")
     pythons = found(dict[str, str], "host.pythons")

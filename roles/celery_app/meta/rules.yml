@@ -7,6 +7,7 @@ probes:
       paths:
         - /etc/celery
         - /etc/celery/drained.prom
+        - "{{ __celery_app_copy_check.record }}"
         - "{{ celery_app_home }}/releases"
         - "{{ celery_app_home }}/releases/*/.complete"
         - "{{ celery_app_home }}/py3*/.complete"
@@ -41,11 +42,15 @@ warnings:
       that reaches all hosts of {{ celery_app_name }} installs them.
   - that: groups['monitoring'] | default([]) | select('in', __site.excluded_hosts) | length == 0 or not __site.is_new
     text: "{{ inventory_hostname }} is new, and is not monitored until a deploy includes the monitoring hosts."
-  - that: __celery_app.shell_syntax | length == 0
-    text: >-
-      Deploy and rollback commands do not run in a shell, so the following is passed as literal text:
-      {{ __celery_app.shell_syntax | join(' ') }} (to use shell syntax, write the command as sh -c '...').
 rules:
+  - variable: celery_app_deploy_commands
+    found: __celery_app.deploy_shell_syntax
+    allowed: &without_shell >-
+      commands without shell syntax, because no shell runs them. Make each command an item of the list, or wrap it in a shell, as in
+      sh -c 'python manage.py migrate && echo "$HOME" > done'
+  - variable: celery_app_rollback_commands
+    found: __celery_app.rollback_shell_syntax
+    allowed: *without_shell
   - variable: "{{ inventory_hostname }}"
     that: >-
       not __celery_app.keeps_release or check_settings_without_hosts | default(false) | bool

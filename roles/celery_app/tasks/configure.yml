@@ -42,7 +42,11 @@
         secret: true
         when: "{{ not __celery_app.in_container }}"
       - {path: "{{ __celery_app.next }}/run", template: run.j2, mode: "0755", when: "{{ __celery_app.in_container }}"}
-      - {path: "{{ __celery_app.next }}/celery.env", template: celery.env.j2}
+      # The application's variables may come from the vault.
+      - path: "{{ __celery_app.next }}/celery.env"
+        template: celery.env.j2
+        mode: "0600"
+        secret: "{{ celery_app_environment | length > 0 }}"
       - {path: "{{ __celery_app.next }}/release", target: "{{ __celery_app.release_directory }}"}
       # For celery-exec, which runs commands with the current revision or tries the wanted one.
       - path: "/etc/systemd/system/{{ __celery_app.units }}-exec@.service.d/platform.conf"
@@ -54,6 +58,16 @@
       # What killed tasks have left there.
       - {path: "/etc/tmpfiles.d/{{ __celery_app.units }}.conf", content: "e {{ __celery_app.state }}/tmp - - - 30d\n"}
       - {path: /usr/local/sbin/celery-exec, template: celery-exec.j2, mode: "0755"}
+      - {path: "{{ __celery_app_copy_check.program }}", content: "{{ lookup('ansible.builtin.file', 'drain-copy') }}\n", mode: "0755"}
+      - {path: "/etc/systemd/system/{{ __celery_app_copy_check.unit }}", template: drain-copy.service.j2}
+
+- name: Record the machine's identity, and check it at every boot
+  ansible.builtin.systemd_service:
+    name: "{{ __celery_app_copy_check.unit }}"
+    enabled: true
+    state: started
+    daemon_reload: true
+  when: not ansible_check_mode and __celery_app_copy_check.record not in __fresh_probe.paths | default([])
 
 - name: Configure the companions
   celery_platform.stack.config_files:

@@ -15,3 +15,7 @@ __celery_app_taken_variables: "{{ __site_celery_variables + __celery_app.all_var
 __celery_app_source: "{{ __celery_app.checkout if __celery_app.is_git else celery_app_source | celery_platform.stack.project_path }}"
 __celery_app_requirements: "{{ celery_app_requirements | celery_platform.stack.project_path if __celery_app.is_wheel
   else [__celery_app_source, __celery_app.subdirectory, celery_app_requirements] | path_join }}"
+__celery_app_copy_check:
+  unit: celery-platform-drain-copy.service
+  program: /usr/local/lib/celery-platform-drain-copy
+  record: /var/lib/celery-platform-machine/identity

@@ -16,11 +16,20 @@ warnings:
   - that: __migration.competitors | default([]) | length == 0
     text: >-
       {{ inventory_hostname }} runs {{ celery_app_name }} on plain Celery: {{ __migration.competitors | join(', ') }}. A deploy leaves
-      these running with their own queues, and a second beat would repeat the schedule. To replace them, use
+      these running with their own queues. To replace them, use
       `{{ 'migrate' | celery_platform.stack._command }}` instead; see docs/how-to/migration.md.
   - that: __site.release.untested is not defined
     text: Celery Platform is not tested on {{ __site.release_name }}.
 rules:
+  - variable: "{{ inventory_hostname }}"
+    that: __migration.competing_beats | default([]) | length == 0
+    problem: >-
+      runs the beat of {{ celery_app_name }} on plain Celery ({{ __migration.competing_beats | join(', ') }}), so a second beat would run
+      each periodic task twice
+    file: hosts.yml
+    allowed: >-
+      one beat. Use `{{ 'migrate' | celery_platform.stack._command }}` (docs/how-to/migration.md), or stop that beat first. If it belongs
+      to another environment, add the name above to migrate_ignore_units
   - variable: "{{ inventory_hostname }}"
     that: __site.release is truthy and (site_allow_untested_releases | bool or __site.release.untested is not defined)
     problem: runs {{ __site.release_name }}, which is not supported

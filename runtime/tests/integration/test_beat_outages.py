@@ -346,6 +346,20 @@ beat.ScheduleEntry._next_instance = delete_and_advance
 """
 
 
+@pytest.mark.parametrize("scheduler", ["file", *slow_cases("redbeat")])
+def test_imported_last_run_decides_when_an_entry_is_due(shop, scheduler):
+    (shop.site.folder / "stored").touch()
+    times = shop.site.folder / "beat-last-runs.json"
+    times.write_text(json.dumps({"daily": time.time() - 25 * 3600, "recent": time.time() - 23 * 3600, "removed": 1}))
+    shop.use(scheduler, f"daily('recent'); os.environ['HOME'] = {str(shop.site.folder)!r}")
+    shop.beat()
+    shop.fall_due()
+
+    assert len(shop.settled()) == 1
+    assert shop.ids("recent") == []
+    assert not times.exists()
+
+
 def test_redbeat_entry_that_its_task_deletes_stays_deleted(shop):
     shop.use("redbeat", DELETE_WHILE_RECORDING)
     shop.beat()

@@ -57,9 +57,12 @@ class Runtime(Section):
         return [*self.other_variables, *self.settings.mapping("celery_app_secret_environment")]
 
     @derived
-    def shell_syntax(self) -> list[str]:
-        commands = self.settings.items("celery_app_deploy_commands") + self.settings.items("celery_app_rollback_commands")
-        return shell_syntax(commands, self.all_variables)
+    def deploy_shell_syntax(self) -> list[str]:
+        return shell_syntax(self.settings.items("celery_app_deploy_commands"), self.all_variables)
+
+    @derived
+    def rollback_shell_syntax(self) -> list[str]:
+        return shell_syntax(self.settings.items("celery_app_rollback_commands"), self.all_variables)
 
     @derived
     def queue_names(self) -> list[Any]:

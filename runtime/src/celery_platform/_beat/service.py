@@ -20,7 +20,7 @@ import redis
 from celery import Celery, platforms
 from celery.beat import PersistentScheduler, Scheduler
 
-from celery_platform._beat import django_schedule, redbeat_config, redbeat_schedule, runs, schedule_file, scheduler_mixins
+from celery_platform._beat import django_schedule, imported_runs, redbeat_config, redbeat_schedule, runs, schedule_file, scheduler_mixins
 from celery_platform._beat.broker_probe import BrokerProbe, disconnect
 from celery_platform._beat.embedded import EmbeddedBeat
 from celery_platform._beat.entries import DJANGO, FILE, REDBEAT, kind_of, overrides
@@ -97,6 +97,7 @@ def _service_class(base: Any, settings: Settings) -> type:
                 disconnect(connection)
                 runs.intercept_tasks(self.app)
                 # The scheduler is created only now: it caches the last run times, which the active beat keeps changing.
+                imported_runs.apply(self.scheduler)
                 _control_ticks(self.scheduler, settings, probe, lock)
                 return super().start(*args, **kwargs)
 

@@ -1,0 +1,42 @@
+#!/usr/bin/python
+"""Ansible module `_copy_pauses`: pause queues in a new broker before any worker consumes from it."""
+
+from __future__ import annotations
+
+DOCUMENTATION = r"""
+module: _copy_pauses
+short_description: Pause queues in a new broker before any worker consumes from it (internal)
+description: Reads the pauses with the current revision, and stores them with the next. It is skipped in check mode.
+options:
+  application: {description: The name of the deployed application., type: str, required: true}
+  queues: {description: The queues of the next revision., type: list, elements: str, required: true}
+author: Celery Platform
+"""
+
+RETURN = r"""
+paused:
+  description: The queues that were paused in the new broker.
+  returned: success
+  type: list
+"""
+
+from ansible.module_utils.basic import AnsibleModule
+
+from ..module_utils.releases.application_script import ScriptError
+from ..module_utils.releases.pauses import copy_pauses
+
+
+def main() -> None:
+    """Run the module."""
+    module = AnsibleModule(
+        {"application": {"type": "str", "required": True}, "queues": {"type": "list", "elements": "str", "required": True}}
+    )
+    try:
+        paused = copy_pauses(module, module.params["application"], module.params["queues"])
+    except ScriptError as error:
+        module.fail_json(msg=f"{error}. No service was switched to the new broker.")
+    module.exit_json(changed=bool(paused), paused=paused)
+
+
+if __name__ == "__main__":
+    main()
