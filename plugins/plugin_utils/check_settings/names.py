@@ -14,8 +14,18 @@ from .variables import HostVariables
 
 #: Prefixes under which an unknown name is more likely a mistake than the team's own variable.
 OWN_PREFIXES = (PREFIX, "celery_app_", "celery_worker_", "celery_beat_", "celery_producer_", "celery_monitor_", "celery_flower_")
-#: Former settings without such a prefix, which would otherwise pass for the team's own variables.
-REMOVED = ("lab_group", "prometheus_group", "prometheus_unacknowledged_after", "rabbitmq_group", "redis_group", "redis_sentinel_group")
+#: Former settings, which would otherwise pass for the team's own variables or for misspellings of unrelated settings.
+REMOVED = (
+    "celery_app_allow_jit",
+    "celery_beat_group",
+    "celery_worker_group",
+    "lab_group",
+    "prometheus_group",
+    "prometheus_unacknowledged_after",
+    "rabbitmq_group",
+    "redis_group",
+    "redis_sentinel_group",
+)
 ADVICE = "If this is your own variable, add it to check_settings_ignore"
 
 
@@ -33,7 +43,8 @@ def check_unknown_names(variables: HostVariables, report: Report) -> None:
             allowed = f"the variables in docs/reference/settings.md. Did you mean {intended}? {ADVICE}"
             report.add(name, "is not a Celery Platform variable", allowed)
         elif name in REMOVED:
-            report.warnings.append(f"{name} is not a Celery Platform variable, and has no effect. {ADVICE}.")
+            remedy = "It was removed: see the upgrade steps in CHANGELOG.md"
+            report.warnings.append(f"{name} is not a Celery Platform variable, and has no effect. {remedy}. {ADVICE}.")
         elif name.startswith(OWN_PREFIXES):
             suggestion = "".join(f"Did you mean {close}? " for close in difflib.get_close_matches(name, all_options(), n=1))
             report.warnings.append(f"{name} is not a Celery Platform variable, and has no effect. {suggestion}{ADVICE}.")
