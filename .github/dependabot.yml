@@ -9,7 +9,7 @@ updates:
 
   - package-ecosystem: pip
     # Not examples/pretalx, whose pins a deploy generates.
-    directories: [/, /bench, /runtime, /roles/celery_monitor/files/environment, /examples/library, /examples/orders, /examples/web]
+    directories: [/, /scripts/bench, /runtime, /roles/celery_monitor/files/environment, /examples/library, /examples/orders, /examples/web]
     schedule: {interval: monthly}
     # The runtime package's ranges stay wide, because applications pin their own versions.
     versioning-strategy: increase-if-necessary

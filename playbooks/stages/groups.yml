@@ -1,6 +1,6 @@
 ---
-# Collects the hosts of the deployment's groups in the group celery_platform, and contacts none of them. In this playbook, stages/identity.yml
-# and hosts.yml, only the first import of a run matches any host.
+# Collects the hosts of the deployment's groups in the group celery_platform, and contacts none of them. In this playbook, identity.yml
+# and ../hosts.yml, only the first import of a run matches any host.
 - name: Read which hosts belong to the deployment
   hosts: "{{ '!all' if 'celery_platform_selected' in groups else 'all' }}"
   vars_files: "{{ lookup('celery_platform') }}"

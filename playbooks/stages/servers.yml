@@ -1,6 +1,6 @@
 ---
 # The stages of a deploy that precede the switch to the new revision. site.yml and operations/migrate.yml share them.
-# Each _<name>.yml expects the hosts to be identified. <name>.yml runs the same stage alone.
+# Each stage expects the hosts to be identified. ../<name>.yml runs the same stage alone.
 # A migration sets __site_deferred, to run the stages that could disturb the old workers at a later point.
 - name: Install system packages
   import_playbook: packages.yml

@@ -7,6 +7,7 @@ import subprocess
 import sys
 
 import pytest
+import yaml
 
 from support import REPOSITORY
 
@@ -50,6 +51,13 @@ def test_every_test_file_is_in_exactly_one_suite():
     files = [file for root in ("tests", "runtime/tests", "molecule") for file in (REPOSITORY / root).rglob("test_*.py")]
 
     assert sorted(file for name in SUITES for file in selected_files(name)) == sorted(files)
+
+
+def test_dependabot_watches_only_directories_with_requirements():
+    updates = yaml.safe_load((REPOSITORY / ".github/dependabot.yml").read_text())["updates"]
+    (pip,) = (update for update in updates if update["package-ecosystem"] == "pip")
+
+    assert [name for name in pip["directories"] if not any((REPOSITORY / name.lstrip("/")).glob("*.txt"))] == []
 
 
 def test_manual_lists_every_suite():
