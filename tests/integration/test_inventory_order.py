@@ -37,4 +37,5 @@ def test_reordered_inventory_renders_the_same_files(tmp_path, broker):
         for folder, line in zip(folders, output.splitlines(), strict=True)
     )
     assert any(key.endswith("/prometheus/celery-platform.yml") for key in listed)
+    assert any("host/redis_client.py " in text for text in listed.values())
     assert listed == reordered

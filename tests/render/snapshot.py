@@ -92,8 +92,18 @@ def tasks_in(entries: list[Any], inherited: Variables) -> Iterator[tuple[dict[st
             yield from tasks_in(entry.get(part, []), own)
 
 
+def digests(source: Path) -> str:
+    """Return a line with the name and the digest of a file, or of each file below a directory."""
+    paths = sorted(source.rglob("*")) if source.is_dir() else [source]
+    lines = []
+    for path in paths:
+        if path.is_file() and "__pycache__" not in path.parts:
+            lines.append(f"{path.relative_to(source.parent)} {hashlib.sha256(path.read_bytes()).hexdigest()[:16]}\n")
+    return "".join(lines)
+
+
 def files(entries: list[Variables], variables: Variables) -> Iterator[tuple[str, str]]:
-    """Yield the path and the content of each file that the action `config_files` would write. Copied files are only named."""
+    """Yield the path and the content of each file that the action `config_files` would write. Copies have only digests."""
     task = Task()
     # The task's condition is not evaluated, so an unused feature can have an empty path.
     entries = [entry for entry in entries if entry["path"]]
@@ -105,7 +115,10 @@ def files(entries: list[Variables], variables: Variables) -> Iterator[tuple[str,
     action._execute_module = lambda _, arguments, **__: arguments
     for file in json.loads(zlib.decompress(base64.b64decode(action.run(task_vars=variables)["payload"]))):
         yield file["path"], f"{file['state']} {file['owner']}:{file['group']} {file['mode']}\n{file.get('content') or file['target'] or ''}"
-    yield from ((entry["path"], f"a copy of {entry['source']}") for entry in entries if "source" in entry)
+    for entry in entries:
+        if "source" in entry:
+            source = Path(action._find_needle("files", entry["source"]))
+            yield entry["path"], f"a copy of {entry['source']}\n{digests(source)}"
 
 
 def of_role(role: Path, variables: Variables) -> Iterator[tuple[str, Any]]:
