@@ -154,6 +154,8 @@ class Site:
             )
             result = action.run(task_vars=variables)
         self.warnings = result.get("warnings", [])
+        if "problems" in result:
+            return list(result["problems"])
         return list(result["ansible_facts"]["settings_problems"])
 
 

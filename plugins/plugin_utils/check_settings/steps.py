@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from . import machines, names, values
+from . import machines, names, playbook_paths, values
 from .report import Report
 from .role_rules import Rule, RuleCheck, load_rules
 from .runtime_settings import RuntimeCheck
@@ -15,6 +15,7 @@ from .variables import HostVariables
 def check_host(roles: Sequence[str], variables: HostVariables, report: Report, loader: Any, rules: Sequence[Rule] | None = None) -> None:
     """Add the findings for a host and its roles to the report. If `rules` are given, they replace the roles' own."""
     values.check_inventory_types(roles, variables, report)
+    playbook_paths.check_playbook_paths(variables, report)
     machines.check_host_name(variables.host, report)
     machines.check_disks(variables, report)
     RuleCheck({}, variables, report).run(load_rules(loader, "site"))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import fnmatch
 import functools
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 import jinja2
@@ -99,16 +99,16 @@ class HostVariables:
 
     def depends_on(self, variables: set[str], *names: str) -> bool:
         """Return whether one of the names is among the variables, or refers to one of them at any depth."""
-        if not variables:
-            return False
+        return bool(variables) and not variables.isdisjoint(self.dependencies(*names))
+
+    def dependencies(self, *names: str) -> Iterator[str]:
+        """Yield the names, and then those that they refer to at any depth."""
         seen: set[str] = set()
         waiting = set(names)
         while waiting:
-            if waiting & variables:
-                return True
+            yield from waiting
             seen |= waiting
             waiting = set().union(*map(self.references, waiting)) - seen
-        return False
 
     def references(self, name: str) -> set[str]:
         """Return the names that a variable, or an attribute of the model, refers to."""
