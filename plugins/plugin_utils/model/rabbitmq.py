@@ -243,8 +243,9 @@ class Rabbitmq(Section):
         return {user["name"]: previous.get(user["password"]) or user["password"] for user in self.users}
 
     @derived
-    def applications(self) -> list[Vhost]:
-        return [Vhost(application.name, application.queues) for application in self.model.site.applications]
+    def applications(self) -> list[dict[str, Any]]:
+        """The default of `rabbitmq_applications`, which must have only the keys of its argument spec."""
+        return [{"name": application.name, "queues": list(application.queues)} for application in self.model.site.applications]
 
     @derived
     def application_names(self) -> list[str]:
