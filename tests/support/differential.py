@@ -20,7 +20,7 @@ import redis
 
 from support import REPOSITORY
 from support.brokers import virtual_host
-from support.permissions import APPLICATION, PRODUCER, add_redis_user
+from support.permissions import APPLICATION, PRODUCER, add_redis_user, allow_producer_control
 from support.sites import Site
 
 FOLDER = REPOSITORY / "runtime/tests/parity"
@@ -161,6 +161,8 @@ def run(scenario: Scenario, broker: str, site: Site, redis_url: str, request: py
     runtime = site.environment | {"PROBE_APPLICATION": "celery_platform.worker:app", "CELERY_LOADER": "celery_platform.producer:Loader"}
     if scenario.as_producer:
         runtime |= producer_login(site, redis_url, tuple(scenario.queues))
+        if "revoke" in scenario.settings.get("producer_commands", ""):
+            allow_producer_control(request, site, redis.Redis.from_url(redis_url), tuple(scenario.queues))
     for name in ("plain", "runtime"):
         (site.folder / name).mkdir()
     with ThreadPoolExecutor() as pool:

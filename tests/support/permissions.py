@@ -35,16 +35,18 @@ def _inventory(folder: str, broker: str, queues: tuple[str, ...], **more: object
     return preflight.site(Path(folder), groups, **variables, **more)
 
 
-def allow_producer_control(server: redis.Redis, rabbitmq: tuple[Callable[..., str], str] | None = None) -> None:
-    """Give the producer its permissions with `celery_app_producer_control`: in Redis, or with a node's control function in a vhost."""
+def allow_producer_control(request: pytest.FixtureRequest, site: Site, server: redis.Redis, queues: tuple[str, ...] = ("default",)) -> None:
+    """Give the producer its permissions with `celery_app_producer_control` in a site's broker."""
+    url = site.environment["CELERY_PLATFORM_BROKER_URL"]
+    broker = "redis" if url.startswith("redis") else "rabbitmq"
     with tempfile.TemporaryDirectory() as folder:
-        site = _inventory(folder, "rabbitmq" if rabbitmq else "redis", ("default",), celery_app_producer_control=True)
-        if rabbitmq:
-            control, vhost = rabbitmq
-            (rights,) = (item for item in site.value("__rabbitmq.definitions")["permissions"] if item["user"] == PRODUCER)
+        inventory = _inventory(folder, broker, queues, celery_app_producer_control=True)
+        if broker == "rabbitmq":
+            control, vhost = request.getfixturevalue("rabbitmq_node")[1], url.rpartition("/")[2]
+            (rights,) = (item for item in inventory.value("__rabbitmq.definitions")["permissions"] if item["user"] == PRODUCER)
             control("set_permissions", "-p", vhost, PRODUCER, rights["configure"], rights["write"], rights["read"])
         else:
-            (rules,) = re.findall(rf"^user {PRODUCER} .*", site.render("redis/templates/users.acl.j2"), re.MULTILINE)
+            (rules,) = re.findall(rf"^user {PRODUCER} .*", inventory.render("redis/templates/users.acl.j2"), re.MULTILINE)
             server.execute_command("ACL", "SETUSER", PRODUCER, "clearselectors", *re.findall(r"\([^)]*\)", rules))
 
 

@@ -65,8 +65,7 @@ def test_producer_has_only_the_granted_commands(shop, redis_url, request):
     revoke = "from shop import app; app.control.revoke('one')"
     assert "No worker confirmed the revoke, and it was not stored" in in_web_server(shop, revoke)
     assert request.getfixturevalue("rabbitmq_log").denials() if is_rabbitmq else redis_denials(redis.Redis.from_url(redis_url))
-    vhost = shop.environment["CELERY_PLATFORM_BROKER_URL"].rpartition("/")[2]
-    allow_producer_control(redis.Redis.from_url(redis_url), (request.getfixturevalue("rabbitmq_node")[1], vhost) if is_rabbitmq else None)
+    allow_producer_control(request, shop, redis.Redis.from_url(redis_url))
     assert in_web_server(shop, revoke) == ""
 
     with shop.worker("--hostname=one@shop", "--without-mingle") as worker:

@@ -9,7 +9,7 @@ from celery_platform._control import revoke_stores
 from celery_platform._core import layout
 from celery_platform._legacy import revokes as legacy
 from support.shop import use_broker
-from support.sites import wait_for
+from support.sites import cli, wait_for
 from support.targets import slow_cases
 
 SHOP = """
@@ -155,6 +155,8 @@ def test_revokes_move_to_another_broker(site, redis_url, rabbitmq, broker):
     site.set(key_prefix="shop:", queues='["default", "later"]', broker_url=old_url)
     site.secret(broker_password=old_password)
     run(site, f"for id in ('revoked', 'wanted'): app.send_task('note', (id,), queue='later', task_id=id, countdown=1)\n{REVOKE}")
+    # This declares the queue of dead letters, which every deployed broker has.
+    cli(site, "dead-letters", "list")
     site.set(broker_url=url)
     site.secret(broker_password=password)
     with site.worker("--queues=later", "--concurrency=1"):
