@@ -10,11 +10,13 @@ import stat
 import sys
 from collections.abc import Iterator
 from itertools import pairwise
+from pathlib import Path
 from typing import Any
 
 import click
 from click.shell_completion import get_completion_class
 
+from ..plugins.plugin_utils.inventories import git_guard
 from ..plugins.plugin_utils.operations.invocation import Invocation
 from ..plugins.plugin_utils.operations.options import Kind, Operation, Option, Subcommand
 from ..plugins.plugin_utils.operations.registry import OPERATIONS, SECTIONS
@@ -129,8 +131,13 @@ def vault(arguments: tuple[str, ...]) -> None:
     # `vault encrypt` at the end of a pipe encrypts its input.
     is_piped = arguments[:1] == ("encrypt",) and not stat.S_ISCHR(os.fstat(0).st_mode)
     if arguments and arguments[0] in ("edit", "encrypt", "rekey", "view") and not files and not is_piped:
-        arguments += (direct.vault_file(selection.site()),)
-    sys.exit(runner.call([*runner.program("ansible-vault"), *arguments], runner.environment()))
+        files = [direct.vault_file(selection.site())]
+        arguments += (*files,)
+    status = runner.call([*runner.program("ansible-vault"), *arguments], runner.environment())
+    if arguments[:1] == ("encrypt",):
+        for file in files:
+            git_guard.release(Path(file).absolute())
+    sys.exit(status)
 
 
 @stack.command()

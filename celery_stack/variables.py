@@ -16,10 +16,11 @@ from .selection import DefaultingGroup, site_from
 
 if TYPE_CHECKING:
     from ..plugins.plugin_utils.direct.variables import Outcome, Variables
+    from ..plugins.plugin_utils.inventories.application_environment import Storage
     from .project import Site
 
-#: For each name, its value and whether that is a secret. None removes the variable.
-Changes = dict[str, tuple[str, bool] | None]
+#: For each name, its value and its storage. None removes the variable.
+Changes = dict[str, "tuple[str, Storage] | None"]
 
 variables = DefaultingGroup("variables", help="List, set, import or remove the application's environment variables. The default is `list`.")
 
@@ -71,17 +72,19 @@ def _list(opened: Variables, as_json: bool) -> None:
 @click.option("--plain", is_flag=True, help="Keep all values out of the vault.")
 def _set(opened: Variables, assignments: tuple[str, ...], file: IO[bytes] | None, plain: bool) -> Changes:
     """Set variables. A NAME without a value is a secret, which is read from a prompt, a file or standard input."""
+    from ..plugins.plugin_utils.inventories.application_environment import Storage
+
     parts = [assignment.partition("=") for assignment in assignments]
     for name, _, value in parts:
         opened.validate(name, "" if plain else value)
-    changes: Changes = {name: (value, False) for name, equals, value in parts if equals}
+    changes: Changes = {name: (value, Storage.PLAIN) for name, equals, value in parts if equals}
     secrets = [name for name, equals, _ in parts if not equals]
     file = file or (sys.stdin.buffer if secrets and not sys.stdin.isatty() else None)
     if file and len(secrets) != 1:
         raise UsageError("A file or standard input holds the value of one NAME. For several, use `celery-stack variables import`.")
     for name in secrets:
         value = _read_value(file) if file else click.prompt(name, hide_input=True, err=True)
-        changes[name] = value, not plain
+        changes[name] = value, Storage.PLAIN if plain else Storage.SECRET
     return changes
 
 
@@ -97,8 +100,12 @@ def _read_value(file: IO[bytes]) -> str:
 @click.argument("path", type=click.Path(allow_dash=True))
 @click.option("--with-servers", is_flag=True, help="In a lab, also import the addresses of databases, which a deploy then migrates.")
 def _import(opened: Variables, path: str, with_servers: bool) -> Changes:
-    """Import a .env file, or standard input for `-`. Values that look like secrets go to the vault."""
+    """Import a .env file, or standard input for `-`. Values go to the vault, unless they are plainly harmless."""
+    from ..plugins.plugin_utils.inventories.application_environment import Storage
+
     changes, remarks = opened.read("/dev/stdin" if path == "-" else path, with_servers=with_servers)
+    if any(storage is not Storage.PLAIN for _, storage in changes.values()):
+        remarks += opened.turn_off_lab_beat()
     for remark in remarks:
         click.echo(remark, err=True)
     return dict(changes)

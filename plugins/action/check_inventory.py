@@ -19,7 +19,7 @@ from ansible.parsing.vault import is_encrypted
 from ansible.plugins.action import ActionBase
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.ansible_internals import origin_of
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import command
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories import inventory_layout, vault_files
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories import git_guard, inventory_layout, vault_files
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.inputs import leaves
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import PLAYBOOKS, shown
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.syntax.addresses import EXAMPLE
@@ -95,6 +95,7 @@ class ActionModule(ActionBase):
         known = {name for values in hosts.values() for name in values}
         problems: set[tuple[Place, str]] = set()
         missing: set[str] = set()
+        vaults: set[Path] = set()
         for host in variables["ansible_play_hosts_all"]:
             ignored = self._templar.template(hosts[host].get("check_settings_ignore") or [])
             own = {
@@ -103,7 +104,11 @@ class ActionModule(ActionBase):
                 if not any(fnmatch.fnmatch(name, glob) for glob in ignored)
             }
             problems |= set(self._problems(host, own))
+            vaults |= {file for name in own if name.startswith("vault_") and (file := vault_files.file_of(own[name]))}
             missing |= {name for text in texts_in(own) if "{{" in text for name in REFERENCE.findall(text)} - known
+        if not self._task.check_mode:
+            for vault in vaults:
+                git_guard.release(vault)
         # Alone, they are for check_settings to report, with all else that is wrong with the settings.
         if problems and missing:
             text = f"These secrets are not set: {', '.join(sorted(missing))}. Run `{command('secrets')}` to generate them."

@@ -25,6 +25,7 @@ from ansible.plugins.action import ActionBase
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import controller, paths
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import command
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories import (
+    git_guard,
     inventory_layout,
     text_files,
     unsaved_vaults,
@@ -187,10 +188,14 @@ class ActionModule(ActionBase):
             except ValueError as error:
                 raise AnsibleActionFail(f"{vault} {error}") from None
             vault.parent.mkdir(parents=True, exist_ok=True)
+            if not encrypt and not vault.exists():
+                git_guard.guard(vault)
             # `make secrets` does not load the inventory's variables.
             declared = {controller.SETTING: True} if elsewhere.get(controller.SETTING) is True else {}
             unsaved_vaults.mark(vault, unsaved_vaults.GENERATED, variables | declared)
             replace(vault, library.encrypt(content, **encrypt) if encrypt else content)
+        if not self._task.check_mode:
+            git_guard.release(vault)
         return result | {"changed": bool(missing), "missing": missing, "encrypted": encrypt is not None, "vault": str(vault)}
 
     def _target(self) -> vault_files.Target:

@@ -56,7 +56,7 @@ def test_project_gets_its_own_directory_and_the_imported_variables(tmp_path):
     assert [path.name for path, text in contents(tmp_path / "celery-stack").items() if "hunter2" in text] == ["vault.yml"]
     assert "celery_app_exclude: [/.env.production]" in (tmp_path / "celery-stack/inventory/group_vars/all/main.yml").read_text()
     shown = [Path(sys.executable).with_name("ansible"), "app1", "-i", tmp_path / "celery-stack/inventory", "-m", "debug", "-a"]
-    shown.append("msg={{ celery_app_environment | combine(celery_app_secret_environment) }}")
+    shown.append("msg={{ celery_app_environment | default({}) | combine(celery_app_secret_environment) }}")
     output = subprocess.check_output(shown, cwd=tmp_path, env={"LANG": "C.UTF-8"}, stdin=subprocess.DEVNULL, text=True)
     assert json.loads(output.partition("=>")[2])["msg"] == VARIABLES
 

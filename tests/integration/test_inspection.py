@@ -432,7 +432,7 @@ def test_lab_keeps_the_form_of_the_addresses_that_it_replaces(tmp_path):
 
     schemes = {name: url.partition(":")[0] for name, url in found["celery_app_secret_environment"].items() if "://" in url}
     assert schemes == {"DATABASE_URL": "postgis", "DB_SERVER": "postgresql"}
-    assert found["celery_app_environment"] == {"MONGO_URL": "mongodb://placeholder.invalid:27018/shop"}
+    assert found["celery_app_environment"] == {"MONGO_URL": "mongodb://placeholder.invalid:27018/0"}
     assert "hunter2" not in str(stand_ins)
 
 

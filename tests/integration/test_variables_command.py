@@ -1,11 +1,13 @@
 """`celery-stack variables` and `vault` on a lab's inventory."""
 
 import json
+import re
 import shutil
 import subprocess
 import sys
 
 import pytest
+import yaml
 from ansible.parsing.vault import VaultLib, VaultSecret
 
 from support import REPOSITORY
@@ -65,7 +67,7 @@ def test_lab_imports_database_addresses_only_after_a_confirmation(stack, tmp_pat
     stack("variables import --with-servers -", stdin=FILES[".env"])
     stack("variables unset API_KEY REDIS_URL")
 
-    assert json.loads(stack("variables --json")) == {"DATABASE_URL": "(secret)", "DB_HOST": "db.invalid", "REGION": "eu"}
+    assert json.loads(stack("variables --json")) == {"DATABASE_URL": "(secret)", "DB_HOST": "(in the vault)", "REGION": "eu"}
 
 
 @pytest.mark.slow
@@ -110,3 +112,46 @@ def test_new_vault_never_hides_a_variable_file(stack, tmp_path):
 
     assert "Move the file to shop/group_vars/all/main.yml" in stack("variables set API_KEY", 2, "hunter2")
     assert not folder.exists()
+
+
+def test_import_leaves_only_harmless_values_in_the_inventory(stack, tmp_path):
+    secrets = {
+        "SMTP_LOGIN": "shop:Winter-2026!",
+        "FTP_CREDS": "upload/Tr0ub4dor&3",
+        "WORDS": "apple river",
+        "SENHA": "c4f3-com-l31t3",
+    }
+    private = {"BUCKET": "shop-uploads", "SITE": "https://shop.example.org/"}
+    harmless = {"DEBUG": "false", "PORT": "8000", "TZ": "Europe/Paris"}
+
+    stack("variables import -", stdin="".join(f'{name}="{value}"\n' for name, value in (secrets | private | harmless).items()))
+
+    listed = json.loads(stack("variables --json"))
+    assert listed.items() >= (dict.fromkeys(secrets, "(secret)") | dict.fromkeys(private, "(in the vault)") | harmless).items()
+    stack("variables set BUCKET=public")
+    assert "shop-uploads" not in (tmp_path / "shop/group_vars/all/vault.yml").read_text()
+
+
+def test_git_ignores_a_new_vault_until_it_is_encrypted(stack, tmp_path):
+    (tmp_path / "shop/group_vars/all/vault.yml").unlink()
+    subprocess.run(["git", "init", "--quiet"], cwd=tmp_path, check=True)
+
+    def added():
+        subprocess.run(["git", "add", "shop"], cwd=tmp_path, check=True)
+        return sorted(subprocess.check_output(["git", "ls-files"], cwd=tmp_path / "shop/group_vars/all", text=True).split())
+
+    stack("variables import .env")
+    assert added() == ["main.yml"]
+    stack("vault encrypt --vault-id live@right")
+    assert added() == ["main.yml", "vault.yml"]
+
+
+def test_lab_that_imports_secrets_has_no_beat_until_it_is_asked_for(stack, tmp_path):
+    hosts = tmp_path / "shop/hosts.yml"
+    hosts.write_text(FILES["shop/hosts.yml"] + "all:\n  children:\n    celery_beat:\n      hosts:\n        one:\n    redis:\n")
+
+    assert "uncomment celery_beat in shop/hosts.yml" in stack("variables import .env")
+    assert yaml.safe_load(hosts.read_text())["all"] == {"children": {"redis": None}}
+    hosts.write_text(re.sub(r"# (?!With)", "", hosts.read_text()))
+    stack("variables import .env")
+    assert yaml.safe_load(hosts.read_text())["all"]["children"]["celery_beat"] == {"hosts": {"one": None}}

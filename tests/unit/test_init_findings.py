@@ -7,6 +7,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection i
     database,
     evidence,
     hosts_file,
+    importing,
     manifests,
     native,
     search,
@@ -107,3 +108,19 @@ def test_advice_for_requirements_in_keeps_the_private_index(tmp_path):
 
     with pytest.raises(InspectionError, match="--emit-index-url"):
         manifests.governing(tmp_path, tmp_path, [], [], "")
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "expected"),
+    [
+        ("DATABASE_URL", "postgresql://db/shop?user=shop@db&password=k3/Zq7Vw9", "postgresql://lab@placeholder.invalid/0"),
+        ("DATABASE_URL", "postgresql://shop:1234/Zq7Vw9@db:5432/shop", "postgresql://lab@placeholder.invalid/0"),
+        ("DATABASE_URL", "mssql://db;PWD=ab/Zq7Vw9", "mssql://placeholder.invalid/0"),
+        ("REDIS_HOST", "cache:6380,password=ab/Zq7Vw9", "placeholder.invalid"),
+        ("REDIS_HOST", "cache:6380", "placeholder.invalid:6380"),
+        ("DB_ENGINE", "snowflake://shop:Zq7Vw9@account", ""),
+        ("DB_ENGINE", "django.db.backends.postgresql", "django.db.backends.postgresql"),
+    ],
+)
+def test_stand_in_has_no_part_of_a_secret(name, value, expected):
+    assert importing.stand_ins({name: value}) == {name: expected}

@@ -6,6 +6,7 @@ import textwrap
 import pytest
 from ansible.parsing.vault import VaultLib, VaultSecret
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories import application_environment, variable_files
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.application_environment import Storage
 
 from support.build_site import write
 
@@ -40,7 +41,7 @@ LAYOUTS = {
 def store(folder, secrets, *, is_secret=True):
     places = dict.fromkeys(application_environment.SETTINGS, folder / "main.yml")
     variables = application_environment.ApplicationEnvironment(places, folder / "vault.yml", sorted(folder.iterdir()), secrets)
-    variables.set("KEY", "hunter2 {{", is_secret=is_secret)
+    variables.set("KEY", "hunter2 {{", Storage.SECRET if is_secret else Storage.PLAIN)
     return variables.save(), variables.is_encrypted("KEY")
 
 

@@ -13,6 +13,7 @@ from ansible.parsing.dataloader import DataLoader
 from ansible.template import Templar
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import env_file
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories import application_environment, variable_files
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.application_environment import Storage
 
 PLAIN, SECRET = application_environment.PLAIN, application_environment.SECRET
 MAIN = """---
@@ -54,9 +55,9 @@ def test_only_the_changed_lines_differ(opened, tmp_path, newline):
     (tmp_path / "main.yml").write_text(MAIN, newline=newline)
     variables = opened()
 
-    variables.set("REGION", "us", is_secret=False)
+    variables.set("REGION", "us", Storage.PLAIN)
     variables.unset("OLD")
-    variables.set("NEW", "no", is_secret=False)
+    variables.set("NEW", "no", Storage.PLAIN)
     variables.save()
 
     expected = MAIN.replace("eu  #", "us  #").replace('    OLD: "1"\n', "").replace("info\n", 'info\n    NEW: "no"\n')
@@ -69,7 +70,7 @@ def test_only_the_changed_lines_differ(opened, tmp_path, newline):
 )
 def test_ansible_reads_the_value_unchanged(opened, tmp_path, value, is_secret):
     variables = opened()
-    variables.set("TOKEN", value, is_secret=is_secret)
+    variables.set("TOKEN", value, Storage.SECRET if is_secret else Storage.PLAIN)
     variables.save()
 
     found = [evaluated(tmp_path)[name].get("TOKEN") for name in ("celery_app_environment", "celery_producer_secret_environment")]
@@ -79,7 +80,7 @@ def test_ansible_reads_the_value_unchanged(opened, tmp_path, value, is_secret):
 
 def test_secret_that_another_setting_uses_is_kept(opened, tmp_path):
     variables = opened()
-    variables.set("SHARED", "own", is_secret=True)
+    variables.set("SHARED", "own", Storage.SECRET)
     variables.unset("SHARED")
     variables.unset("TOKEN")
     variables.save()
@@ -92,7 +93,7 @@ def test_secret_that_another_setting_uses_is_kept(opened, tmp_path):
 def test_interruption_leaves_the_old_or_the_new_variables(opened, tmp_path, monkeypatch, writes):
     variables, allowed = opened(), [variable_files.replace] * writes
     monkeypatch.setattr(variable_files, "replace", lambda *arguments: allowed.pop()(*arguments))
-    variables.set("KEY", "new", is_secret=True)
+    variables.set("KEY", "new", Storage.SECRET)
     variables.unset("TOKEN")
 
     with pytest.raises(IndexError):
@@ -115,7 +116,7 @@ def test_computed_or_inherited_value_is_refused_before_any_write(tmp_path, text,
 
     def change():
         variables = environment(tmp_path)
-        variables.set("KEY", "new", is_secret=True)
+        variables.set("KEY", "new", Storage.SECRET)
         variables.save()
 
     with pytest.raises(variable_files.EditError, match=f"defines {subject} .*only an editor can change"):
@@ -133,7 +134,7 @@ def edited(tmp_path):
         before = DataLoader().load_from_file(str(main)) or {}
         variables = environment(tmp_path)
         for name, value in changes.items():
-            variables.unset(name) if value is None else variables.set(name, value, is_secret=False)
+            variables.unset(name) if value is None else variables.set(name, value, Storage.PLAIN)
         variables.save()
         wanted = {name: value for name, value in ((before.get(PLAIN) or {}) | changes).items() if value is not None}
         assert DataLoader().load_from_file(str(main)) == before | {PLAIN: wanted}
@@ -196,7 +197,7 @@ def test_files_that_ansible_ignores_are_only_searched(opened, tmp_path):
     (tmp_path / "NOTES").write_bytes("Köln".encode("latin-1"))
     variables = environment(tmp_path, "README", "NOTES")
     variables.unset("TOKEN")
-    variables.set("KEY", "new", is_secret=True)
+    variables.set("KEY", "new", Storage.SECRET)
     variables.save()
 
     assert (tmp_path / "vault.yml").read_text() == '# Secrets\nvault_token: first\nvault_shared: common\nvault_env_key: "new"\n'
@@ -205,7 +206,7 @@ def test_files_that_ansible_ignores_are_only_searched(opened, tmp_path):
 def test_secret_with_an_anchor_is_not_overwritten(opened, tmp_path):
     (tmp_path / "vault.yml").write_text("vault_token: &token first\nvault_shared: *token\n")
     variables = opened()
-    variables.set("TOKEN", "second", is_secret=True)
+    variables.set("TOKEN", "second", Storage.SECRET)
     variables.save()
 
     assert evaluated(tmp_path)[SECRET] == {"TOKEN": "second", "SHARED": "first"}
@@ -237,7 +238,9 @@ def test_work_is_linear_in_the_number_of_variables(opened, tmp_path):
             for value in ("added", "replaced", None):
                 variables = opened()
                 for number in range(size):
-                    variables.set(f"V{number}", value, is_secret=number % 2) if value else variables.unset(f"V{number}")
+                    variables.set(f"V{number}", value, [*Storage][number % 3]) if value else variables.unset(
+                        f"V{number}"
+                    )
                 variables.save()
         return pstats.Stats(profile).total_calls
 

@@ -13,12 +13,11 @@ from ansible import context
 from ansible.errors import AnsibleError
 from ansible.parsing.vault import EncryptedString
 
-from ..inspection import env_file, importing
+from ..inspection import env_file, importing, lab_beat
 from ..inspection.questions import InspectionError
 from ..inventories import inventory_layout, inventory_sources, vault_files
-from ..inventories.application_environment import PLAIN, SECRET, SETTINGS, URL_LISTS, ApplicationEnvironment
-from ..inventories.variable_files import EditError
-from ..inventories.yaml_values import Encrypted
+from ..inventories.application_environment import PLAIN, REFERENCE, SECRET, SETTINGS, URL_LISTS, ApplicationEnvironment, Storage
+from ..inventories.variable_files import EditError, replace
 from ..paths import ROLES, shown
 from .inventory import Inventory
 from .route import UnsupportedError
@@ -42,6 +41,8 @@ def _shown_value(name: str, value: object) -> str:
     if not isinstance(value, str | int):
         # YAML may have changed the text, as it does from 1.10 to 1.1.
         return "(not a string: put the value in quotes)"
+    if REFERENCE.fullmatch(str(value)):
+        return "(in the vault)"
     return "(looks like a secret, but is not in the vault)" if env_file.is_secret(name, str(value)) else str(value)
 
 
@@ -58,6 +59,7 @@ class Variables:
         if application not in hosts:
             raise EditError(f"Choose one with --application: {', '.join(hosts)}." if hosts else "The inventory has no worker hosts.")
         self._hosts = hosts.pop(application)
+        self._is_lab = any(host in inventory.groups.get("lab", ()) for host in self._hosts)
         self._other_hosts = [host for others in hosts.values() for host in others]
 
     def listing(self) -> dict[str, str]:
@@ -89,19 +91,33 @@ class Variables:
         if env_file.is_secret(name, public_value):
             raise EditError(f"{name} looks like a secret. Leave out its value to be asked for it, or add --plain.")
 
-    def read(self, path: str, *, with_servers: bool) -> tuple[dict[str, tuple[str, bool]], list[str]]:
-        """Return the variables of a .env file, each with whether it is a secret, and remarks."""
-        is_lab = any(host in self._inventory.groups.get("lab", ()) for host in self._hosts)
-        found, remarks = importing.read(Path(path), with_servers=with_servers or not is_lab)
+    def read(self, path: str, *, with_servers: bool) -> tuple[dict[str, tuple[str, Storage]], list[str]]:
+        """Return the variables of a .env file, each with its storage, and remarks."""
+        found, remarks = importing.read(Path(path), with_servers=with_servers or not self._is_lab)
         secrets = self._inventory.variables_of(self._hosts[0])[SECRET]
-        return {name: (value, name in secrets or env_file.is_secret(name, value)) for name, value in found.items()}, remarks
+        stored = {name: (value, Storage.SECRET if name in secrets else env_file.storage_of(name, value)) for name, value in found.items()}
+        return stored, remarks
 
-    def change(self, changes: dict[str, tuple[str, bool] | None]) -> Outcome:
+    def turn_off_lab_beat(self) -> list[str]:
+        """Take a lab's hosts out of the group celery_beat, unless the operator has put them back before. Return remarks."""
+        remarks = []
+        files = [file for source in self._sources() for file in inventory_sources.files_of(source)]
+        for file in files if self._is_lab else ():
+            if file.suffix not in (".yml", ".yaml"):
+                continue
+            before = file.read_text()
+            after = lab_beat.turned_off(before)
+            if after != before:
+                replace(file, after.encode())
+                remarks.append(lab_beat.REMARK.format(shown(file)))
+        return remarks
+
+    def change(self, changes: dict[str, tuple[str, Storage] | None]) -> Outcome:
         """Set each variable, or remove it for None."""
         with self._opened() as environment:
             for name, change in changes.items():
                 if change:
-                    environment.set(name, change[0], is_secret=change[1])
+                    environment.set(name, *change)
                 elif name in environment:
                     environment.unset(name)
                 else:
@@ -110,8 +126,7 @@ class Variables:
             for path, file in environment.files.items():
                 if file.is_changed and (others := vault_files.sharers(path, inventory_layout.from_sources(tuple(sources)), sources)):
                     raise EditError(f"{shown(path)} also applies to {shown(others[0])}. Give this environment its own file.")
-            secret, plain = environment.entries(SECRET), environment.entries(PLAIN)
-            secrets = {name: environment.is_encrypted(name) for name in changes if name in secret or isinstance(plain.get(name), Encrypted)}
+            secrets = {name: environment.is_encrypted(name) for name in changes if environment.is_in_vault(name)}
             return Outcome(environment.save(), secrets, shown(environment.vault.path))
 
     @staticmethod

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from ...module_utils.builds.requirements_file import decoded
 from ...module_utils.host.private_environment import SECRET
+from ..inventories.application_environment import Storage
 from .questions import InspectionError
 
 NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
@@ -25,11 +26,30 @@ SECRET_VALUE = re.compile(
 )
 #: Secrets are masked in logs, which would make these values unreadable everywhere.
 ORDINARY_VALUE = re.compile(r"(?i)|true|false|yes|no|on|off|none|null|[0-9]{1,3}")
+NUMBER = re.compile(r"-?[0-9]{1,6}(\.[0-9]{1,6})?")
+KNOWN_SETTING = re.compile(
+    r"DJANGO_SETTINGS_MODULE|DJANGO_CONFIGURATION|FLASK_APP|TZ|LANG|LANGUAGE_CODE|LC_[A-Z]+|PYTHON[A-Z]+"
+    r"|(\w+_)?(TIME_?ZONE|LOG_?LEVEL|LOG_FORMAT|ENV|ENVIRONMENT|REGION|ALLOWED_HOSTS|TITLE)"
+)
+_WORD = r"([A-Z]?[a-z]{1,16}\d?|[A-Z]{1,8}|\d{1,3})"
+#: Words and numbers as in a name, a path, a mail address or the URL of a site. They occur in ordinary log lines.
+READABLE = re.compile(rf"(https?://|/)?{_WORD}([-_./@]{_WORD}|:\d{{1,5}}){{0,5}}/?")
 
 
 def is_secret(name: str, value: str) -> bool:
     """Guess from its name and value whether a variable belongs in the vault."""
     return not ORDINARY_VALUE.fullmatch(value) and bool(SECRET_NAME.search(name) or SECRET_VALUE.search(value))
+
+
+def storage_of(name: str, value: str) -> Storage:
+    """Return where an imported variable belongs. It is a secret, unless it is plainly harmless or its value is an ordinary word."""
+    if is_secret(name, value):
+        return Storage.SECRET
+    if ORDINARY_VALUE.fullmatch(value) or NUMBER.fullmatch(value) or KNOWN_SETTING.fullmatch(name):
+        return Storage.PLAIN
+    if READABLE.fullmatch(value):
+        return Storage.PRIVATE
+    return Storage.SECRET
 
 
 def read(path: Path, *, strict: bool = True, warn: Callable[[str], None] = lambda _: None) -> dict[str, str]:

@@ -19,7 +19,7 @@ from ansible.parsing.dataloader import DataLoader
 from ansible.template import Templar, trust_as_template
 
 from .. import paths
-from ..inventories.application_environment import PLAIN, SECRET, SETTINGS, URL_LISTS, ApplicationEnvironment
+from ..inventories.application_environment import PLAIN, SECRET, SETTINGS, URL_LISTS, ApplicationEnvironment, Storage
 from ..inventories.variable_files import VariableFile, replace
 from . import env_file, importing, inventory
 from .inventory import MAIN
@@ -92,7 +92,7 @@ def derive(first: Path, folder: Path, secrets: Sequence[tuple[str, Any]]) -> str
                 is_own = name == SECRET or is_private(text) or importing.names_server(key, str(text))
                 if is_own and text != record.settings.get(name, {}).get(key):
                     main.set_entry(name, key, None)
-                    record.awaited[key] = name == SECRET
+                    record.awaited[key] = name == SECRET or is_private(text)
         elif value != record.settings.get(name) and (OWN.fullmatch(name) or is_private(value)):
             main.set(name, None)
             dropped.append(name)
@@ -174,7 +174,8 @@ class Environment:
     def add(self, variables: Mapping[str, str], accepted: Iterable[str]) -> None:
         """Import variables, and accept differences from plain Celery."""
         for name, value in variables.items():
-            self.variables.set(name, value, is_secret=name in self.variables.entries(SECRET) or env_file.is_secret(name, value))
+            is_secret = name in self.variables.entries(SECRET)
+            self.variables.set(name, value, Storage.SECRET if is_secret else env_file.storage_of(name, value))
         for name in accepted:
             before = (self.main.values.get("celery_app_settings") or {}).get("accept_overrides", [])
             self.main.set_entry("celery_app_settings", "accept_overrides", list(dict.fromkeys((*before, name))))

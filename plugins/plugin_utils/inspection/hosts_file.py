@@ -8,6 +8,7 @@ from pathlib import Path
 
 from ..inventories.variable_files import read
 from ..paths import shown
+from . import lab_beat
 from .questions import InspectionError
 
 #: Preflight rejects this address.
@@ -54,7 +55,7 @@ def wanted(file: Path, host: str, login: str, *, lab: bool, broker: str = "") ->
     """Return the text of a hosts file with the options applied. Raises InspectionError if that would discard an edit or a running lab."""
     text = file.read_text() if file.exists() else REMOTE
     if (lab or host) and lab != is_lab(text):
-        if read(text.replace(RABBITMQ, "")) != read(REMOTE if lab else LAB) or file.with_name("lab.yml").exists():
+        if read(lab_beat.turned_on(text).replace(RABBITMQ, "")) != read(REMOTE if lab else LAB) or file.with_name("lab.yml").exists():
             raise InspectionError(f"{shown(file)} has other hosts. For a second environment, add: --directory inventories/NAME")
         text = (LAB if lab else REMOTE).replace(REDIS, RABBITMQ * (RABBITMQ in text) + REDIS)
     if broker == "rabbitmq" and not has_group(text, "rabbitmq"):

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from . import database, env_file
 from .questions import listed
@@ -14,8 +16,7 @@ SERVER_URL = re.compile(
 SERVER_HOST = re.compile(r"(\w+_)?(DB|DATABASE|POSTGRES|MYSQL|MONGO(DB)?|REDIS|RABBITMQ)_(\w+_)?(HOST|HOSTNAME|SERVER)(_\w+)?")
 #: A lab uses this name in place of a real server's. It never resolves (RFC 6761).
 PLACEHOLDER = "placeholder.invalid"
-#: The scheme, the login, the port and the path of a URL or a host. The host may be an IPv6 address, or a list.
-ADDRESS = re.compile(r"(?s)^([\w+]+://)?(.*@)?(?:\[.*?]|[^:/?]*)(:\d+(?![\w:]))?[^/?]*(/[\w/.~%-]*)?")
+ENGINE = re.compile(r"[a-z_][a-z0-9_]*([.+][a-z0-9_]+)*")
 #: A Redis on the developer's machine or in a Compose project, which the hosts do not have.
 LOCAL_REDIS = re.compile(r"redis://([^/]*@)?(localhost|127\.0\.0\.1|redis)(:6379)?(/|$)")
 
@@ -26,10 +27,22 @@ def names_server(name: str, value: str) -> bool:
 
 
 def stand_in(address: str) -> str:
-    """Return a URL or a host with PLACEHOLDER as its server. The scheme, the port and the path stay, but no login or query."""
-    scheme, login, port, path = ADDRESS.findall(address)[0]
+    """Return a URL or a host for PLACEHOLDER. It is built anew, and takes only the scheme and the port from the address."""
+    found = re.match(r"[\w+]+://", address)
+    scheme = found[0] if found else ""
+    rest = address.removeprefix(scheme)
+    port = None
+    with suppress(ValueError):
+        parts = urlsplit(f"//{rest}")
+        # In a password with a slash, the digits before it would look like a port.
+        if rest.count("@") == parts.netloc.count("@"):
+            port = parts.port
     # Clients such as Sentry's reject a URL without a login.
-    return f"{scheme}{login and 'lab@'}{PLACEHOLDER}{port}{path}"
+    login = "lab@" if scheme and "@" in rest else ""
+    server = f"{PLACEHOLDER}:{port}" if port else PLACEHOLDER
+    # This path is valid as the name of a database, and as the number of a database or a project.
+    path = "/0" if scheme and "/" in rest else ""
+    return f"{scheme}{login}{server}{path}"
 
 
 def is_address(name: str, value: str) -> bool:
@@ -38,12 +51,18 @@ def is_address(name: str, value: str) -> bool:
 
 
 def stand_ins(variables: dict[str, str]) -> dict[str, str]:
-    """Return the variables for servers without their secrets. An address keeps its form, and a database's engine its value."""
-    return {
-        name: stand_in(value) if is_address(name, value) else value if database.role(name) == "engine" else ""
-        for name, value in variables.items()
-        if not env_file.RESERVED.fullmatch(name)
-    }
+    """Return the variables for servers without their secrets. An address keeps its form, and a database's engine its name."""
+    found = {}
+    for name, value in variables.items():
+        if env_file.RESERVED.fullmatch(name):
+            continue
+        if is_address(name, value):
+            found[name] = stand_in(value)
+        elif database.role(name) == "engine" and ENGINE.fullmatch(value):
+            found[name] = value
+        else:
+            found[name] = ""
+    return found
 
 
 def read(path: Path, *, with_servers: bool) -> tuple[dict[str, str], list[str]]:

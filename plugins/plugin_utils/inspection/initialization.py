@@ -16,8 +16,9 @@ from typing import Any
 from ...module_utils.builds.requirements_file import without_logins
 from ...module_utils.host.text import one_line
 from .. import paths
+from ..inventories.application_environment import Storage
 from ..inventories.variable_files import VariableFile
-from . import broker, commands, environment, hosts_file, inventory
+from . import broker, commands, env_file, environment, hosts_file, inventory, lab_beat
 from .installation import Installation, install
 from .loading import Loaded
 from .proposal import propose
@@ -97,8 +98,7 @@ def _schedule_warning(found: Proposal, loaded: Loaded) -> list[str]:
     return [
         one_line(
             f"Warning: the deploy starts beat, which runs the application's schedule{tasks and f' ({tasks})'}. These tasks can reach real "
-            "services from the lab. To prevent that, remove the group celery_beat from hosts.yml, and add "
-            "host_checks_ignored: [CeleryBeatMissing] to main.yml."
+            "services from the lab. To prevent that, remove the group celery_beat from hosts.yml."
         )
     ]
 
@@ -120,6 +120,7 @@ class Initialization:
     #: Shows the operator which step begins.
     announce: Callable[[str], None] = lambda _: None
     _remarks: list[str] = field(default_factory=list)
+    _imports_secrets: bool = False
 
     def run(self, work: Path) -> list[str]:
         """Return the report. Raises UnansweredError, EditError, InspectionError and OSError, usually before it changes a file."""
@@ -138,6 +139,10 @@ class Initialization:
             environment.copy_example(draft)
         inspected = self._describe(draft, work, is_lab=hosts_file.is_lab(hosts)) if self.source else None
         found = inspected[0] if inspected else Proposal()
+        if self._imports_secrets and hosts_file.is_lab(hosts) and not options["beat"]:
+            hosts = lab_beat.turned_off(hosts)
+        if lab_beat.REASON in hosts and not hosts_file.has_group(hosts, "celery_beat"):
+            self._remarks.append(f"Beat: {lab_beat.REMARK.format(paths.shown(file))}")
         if not self.is_check:
             (draft / file.name).write_text(hosts)
             if options["broker"]:
@@ -191,6 +196,7 @@ class Initialization:
         """Inspect the application, and put the result into the inventory."""
         target = environment.Environment(folder, self.secrets)
         request = Request(self.options, target, is_lab=is_lab)
+        self._imports_secrets = any(env_file.storage_of(*variable) is not Storage.PLAIN for variable in request.imported.items())
         is_deployable = request.current and folder == self.folder
         answers = request.answers(deployed_variables(folder, self.project, work, self.secrets) if is_deployable else {}, work)
         self._remarks += [f"Environment: {remark}" for remark in request.remarks]
@@ -243,7 +249,7 @@ class Initialization:
         yield f"{'Inventory':<13}{os.path.relpath(self.folder / inventory.MAIN)}{'' if self.source else ' (no application was inspected)'}"
         remarks = [*self._remarks, *found.undecided]
         if (vault := self.folder / environment.VAULT).exists() and b"$ANSIBLE_VAULT" not in vault.read_bytes():
-            remarks.append("Secrets: before you commit, run `celery-stack vault encrypt`. From then on, add --ask-vault-pass.")
+            remarks.append("Secrets: to commit the vault, run `celery-stack vault encrypt`. From then on, add --ask-vault-pass.")
         yield from ["", "Remarks:"] if remarks else []
         yield from (f"  - {self._localized(one_line(remark))}" for remark in dict.fromkeys(remarks))
         if self.source:

@@ -6,6 +6,7 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
+from enum import Enum, auto
 from functools import cached_property
 from itertools import count
 from pathlib import Path
@@ -15,7 +16,7 @@ from ansible.errors import AnsibleError
 
 from ..model.inputs import leaves
 from ..paths import shown
-from . import vault_keys
+from . import git_guard, vault_keys
 from .variable_files import EditError, VariableFile
 from .vault_files import EXAMPLE, hidden_by
 from .yaml_values import TEMPLATE, Encrypted, Verbatim
@@ -26,6 +27,17 @@ URL_LISTS = ("celery_app_broker_url_variables", "celery_app_cache_url_variables"
 SETTINGS = (PLAIN, SECRET, *URL_LISTS)
 REFERENCE = re.compile(r"\{\{ *(vault_\w+) *\}\}")
 _PREFIX = "vault_env_"
+
+
+class Storage(Enum):
+    """Where a variable's value is kept."""
+
+    #: In the inventory.
+    PLAIN = auto()
+    #: In the vault. Logs may show it, because masking an ordinary word would garble them.
+    PRIVATE = auto()
+    #: In the vault, and masked in logs.
+    SECRET = auto()
 
 
 def escaped(value: str) -> str:
@@ -66,26 +78,39 @@ class ApplicationEnvironment:
         """Return the names of all variables."""
         return [name for setting in SETTINGS for name in self.entries(setting)]
 
-    def set(self, name: str, value: str, *, is_secret: bool) -> None:
+    def set(self, name: str, value: str, storage: Storage) -> None:
         """Set a variable, and remove it from the other settings. An empty value is never a secret.
 
         A secret is encrypted if anything else in the inventory is. An inline `!vault` entry stays encrypted while it stays in its setting.
         """
-        setting = SECRET if is_secret and value else PLAIN
+        storage = storage if value else Storage.PLAIN
+        setting = SECRET if storage is Storage.SECRET else PLAIN
         written: str
         if value and isinstance(old := self.entries(setting).get(name), Encrypted):
             written = self._encrypted(value, old, self._places[setting])
+        elif storage is Storage.PLAIN:
+            self._drop_key(name)
+            written = escaped(value)
         else:
-            written = f"{{{{ {self._store(name, value)} }}}}" if setting == SECRET else escaped(value)
+            written = f"{{{{ {self._store(name, value)} }}}}"
         self._places[setting].set_entry(setting, name, written)
-        self.unset(name, [other for other in SETTINGS if other != setting])
+        self._remove(name, [other for other in SETTINGS if other != setting])
 
-    def unset(self, name: str, settings: Iterable[str] = SETTINGS) -> None:
+    def unset(self, name: str) -> None:
         """Remove a variable, and its secret unless another setting refers to that."""
+        self._drop_key(name)
+        self._remove(name, SETTINGS)
+
+    def is_in_vault(self, name: str) -> bool:
+        """Return whether a variable is a secret, refers to the vault, or is encrypted inline."""
+        return name in self.entries(SECRET) or bool(self._key(name)) or isinstance(self.entries(PLAIN).get(name), Encrypted)
+
+    def _drop_key(self, name: str) -> None:
+        self._unused += filter(None, [self._own_key(name)])
+        self._mentions[self._key(name)] -= 1
+
+    def _remove(self, name: str, settings: Iterable[str]) -> None:
         for setting in (setting for setting in settings if name in self.entries(setting)):
-            if setting == SECRET:
-                self._unused += filter(None, [self._own_key(name)])
-                self._mentions[self._key(name)] -= 1
             if setting in URL_LISTS:
                 self._places[setting].set(setting, [other for other in self.entries(setting) if other != name])
             else:
@@ -102,6 +127,8 @@ class ApplicationEnvironment:
         """Write the files, and return whether any has changed. In this order, an interruption leaves no reference without its secret."""
         # Every edit is validated before the first file is written.
         changed = [file for file in self.files.values() if file.is_changed]
+        if self.vault.is_changed and not (self.vault.path.exists() or self.vault.key):
+            git_guard.guard(self.vault.path)
         for file in changed:
             file.save()
         for key in self._unused:
@@ -170,8 +197,8 @@ class ApplicationEnvironment:
         return Counter(re.findall(r"\bvault_\w+", text) + re.findall(r"\b(vault_\w+)[\"']?:\s+(?:!\w+\s+)?&", text))
 
     def _key(self, name: str) -> str:
-        """Return the key that a secret variable refers to, or ''."""
-        found = REFERENCE.fullmatch(str(self.entries(SECRET).get(name)))
+        """Return the key that a variable refers to, or ''."""
+        found = REFERENCE.fullmatch(str(self.entries(SECRET).get(name) or self.entries(PLAIN).get(name)))
         return found[1] if found else ""
 
     def _own_key(self, name: str) -> str:

@@ -88,9 +88,12 @@ class Expectations:
     def application(self, name: str) -> Application:
         """Return the expected state of an application. It has the thresholds of the alerts."""
         queues, threshold = self._by_queue(name), partial(read_threshold, self._settings("monitoring"))
+        beats = [duty.is_drained for duty in queues.pop("", ())]
+        # A lab leaves out beat on purpose.
+        expects_beat = bool(beats) or not self.fleet.members("lab")
         return Application(
             label=self._label(name),
-            beats=[duty.is_drained for duty in queues.pop("", ())],
+            beats=beats if expects_beat else None,
             drained={queue for queue, duties in queues.items() if all(duty.is_drained for duty in duties)},
             consumers={queue: sum(bool(duty.runs and duty.answers) for duty in duties) for queue, duties in queues.items()},
             queue_wait=threshold("prometheus_queue_wait", name, "queue"),

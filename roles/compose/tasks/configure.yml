@@ -7,7 +7,7 @@
     __compose_files:
       - {path: "{{ compose_directory }}", state: directory, mode: "0700"}
       - {path: "{{ compose_directory }}/inventory-source", content: "{{ __site_environment.source }}\n"}
-      - {path: "{{ compose_directory }}/compose.yml", template: compose.yml.j2}
+      - {path: "{{ compose_directory }}/compose.yml", template: compose.yml.j2, secret: "{{ celery_app_environment | length > 0 }}"}
       - {path: "{{ __compose_name_file }}", content: "{{ compose_name }}\n"}
       - {path: "{{ compose_directory }}/compose", template: compose.j2, mode: "0755"}
       - {path: "{{ compose_directory }}/secrets", contents: "{{ __compose.secret_files }}", only: true, secret: true}
