@@ -7,8 +7,8 @@ DOCUMENTATION = r"""
 module: rabbitmq_forget
 short_description: Remove obsolete nodes from a RabbitMQ cluster (internal)
 description:
-  - A running node is stopped first, as soon as no quorum queue would lose its majority. Run this module on one node only.
-  - Fails if a queue that exists only on these nodes has messages or does not respond. Such a queue is deleted if it is empty.
+  - Moves the replicas of quorum queues to the remaining nodes, and then stops and removes the nodes. Run this module on one node only.
+  - Fails if any queue, even an empty one, would lose its majority or its only copy.
 options:
   node: {description: The name of the local node., type: str, required: true}
   nodes: {description: The names of all nodes to keep., type: list, elements: str, required: true}
@@ -27,29 +27,8 @@ forgotten:
 
 from ansible.module_utils.basic import AnsibleModule
 
-from ..module_utils.host.text import escaped_list
-from ..module_utils.rabbitmq import leaving
-from ..module_utils.rabbitmq.cli import START_TIME, Rabbit, RabbitError
-
-
-def forget(rabbit: Rabbit, node: str, runs: bool) -> None:
-    """Take a node out of the cluster and of all its queues, once the queues can do without it.
-
-    It is reached through the cluster: its names and ports may be closed to commands from other hosts by now. The functions are
-    those that `rabbitmq-upgrade await_online_quorum_plus_one` and `rabbitmqctl stop_app` call.
-
-    Raises:
-        RabbitError: if they cannot.
-    """
-    if runs:
-        wait = f"rpc:call('{node}', rabbit_upgrade_preparation, await_online_quorum_plus_one, [{START_TIME * 1000}])."
-        if (told := rabbit("eval", wait, seconds=START_TIME).strip()) != "true":
-            raise RabbitError(f"{node} was not removed from the cluster, because quorum queues would lose their majority ({told})")
-        # Messages may have arrived during the wait.
-        leaving.require_no_messages(rabbit, [node], [other for other in rabbit.cluster()["nodes"] if other != node])
-        if (told := rabbit("eval", f"rpc:call('{node}', rabbit, stop, []).").strip()) != "ok":
-            raise RabbitError(f"{node} cannot be stopped: {told}")
-    rabbit("forget_cluster_node", node)
+from ..module_utils.rabbitmq.cli import Rabbit, RabbitError
+from ..module_utils.rabbitmq.leaving import Departure
 
 
 def main() -> None:
@@ -70,15 +49,19 @@ def main() -> None:
     if foreign := [node for node in forgotten if node not in module.params["members"]]:
         fix = "Add their hosts to the group rabbitmq, or remove them with rabbitmqctl forget_cluster_node."
         module.fail_json(msg=f"The cluster has nodes that Celery Platform did not configure: {', '.join(foreign)}. {fix}")
+    departure = Departure(rabbit, forgotten, status["running_nodes"])
+    pending = list(departure.leaving)
     try:
-        deleted = leaving.require_no_messages(rabbit, forgotten, module.params["nodes"]) if forgotten else []
-        for node in forgotten if not module.check_mode else []:
-            forget(rabbit, node, node in status["running_nodes"])
-            module.warn(f"Removed {node} from the RabbitMQ cluster, because it is no longer in the inventory.")
-        if deleted and not module.check_mode:
-            module.warn(f"Restart the clients of these empty queues, which existed only there: {escaped_list(deleted, leaving.LISTED)}")
+        if pending and module.check_mode:
+            departure.check()
+        elif pending:
+            departure.move_replicas()
+            for node in departure.leaving:
+                departure.forget(node)
+                pending.remove(node)
+                module.warn(f"Removed {node} from the RabbitMQ cluster, because it is no longer in the inventory.")
     except RabbitError as error:
-        module.fail_json(msg=str(error))
+        module.fail_json(msg=f"{', '.join(pending)} was not removed from the cluster: {error}")
     module.exit_json(changed=bool(forgotten), forgotten=forgotten)
 
 

@@ -1,4 +1,4 @@
-"""Removing a node from a real RabbitMQ cluster deletes no message."""
+"""Removing nodes from a real RabbitMQ cluster moves their replicas first, and loses no queue."""
 
 from __future__ import annotations
 
@@ -18,35 +18,56 @@ from support.waiting import wait_for
 
 pytestmark = pytest.mark.needs("rabbitmq-server")
 
+QUORUM = {"x-queue-type": "quorum"}
+TASKS = ["first", "second", "third"]
+
 
 class Ended(Exception):
     """The module has returned its result."""
 
 
-@pytest.fixture
-def cluster(tmp_path, monkeypatch):
-    """Start two nodes. Return rabbitmqctl for each by its name, and a function that connects to the second."""
-    cookie, nodes, port = uuid4().hex, {}, free_port()
-    with ExitStack() as stack:
-        for name, listeners in (("staying", "listeners.tcp = none"), ("leaving", f"listeners.tcp.1 = 127.0.0.1:{port}")):
-            (folder := tmp_path / name).mkdir()
-            (folder / ".erlang.cookie").touch(0o600)
-            (folder / ".erlang.cookie").write_text(cookie)
-            seeds = "".join(f"cluster_formation.classic_config.nodes.1 = {node}\n" for node in nodes)
-            control = stack.enter_context(running_rabbitmq(folder, f"{listeners}\n{seeds}"))
-            nodes[control("eval", "atom_to_list(node()).").strip('"')] = control
-        monkeypatch.setenv("HOME", str(tmp_path / "staying"))
-        monkeypatch.setenv("ERL_FLAGS", "+sbwt none -start_epmd false -kernel inet_dist_use_interface {127,0,0,1}")
-        yield nodes, lambda: Connection(f"amqp://guest:guest@127.0.0.1:{port}//", transport_options={"confirm_publish": True})
+class Cluster:
+    """Nodes on the loopback interface, by their index. The module runs on the first."""
 
+    def __init__(self, stack, folder, monkeypatch, size):
+        self.monkeypatch = monkeypatch
+        self.names, self.controls, self.ports = [], [], []
+        cookie = uuid4().hex
+        for index in range(size):
+            (home := folder / str(index)).mkdir()
+            (home / ".erlang.cookie").touch(0o600)
+            (home / ".erlang.cookie").write_text(cookie)
+            self.ports.append(free_port())
+            seed = f"cluster_formation.classic_config.nodes.1 = {self.names[0]}\n" if index else ""
+            self.controls.append(stack.enter_context(running_rabbitmq(home, f"listeners.tcp.1 = 127.0.0.1:{self.ports[-1]}\n{seed}")))
+            self.names.append(self.controls[-1]("eval", "atom_to_list(node()).").strip('"'))
+        monkeypatch.setenv("HOME", str(folder / "0"))
+        monkeypatch.setenv("ERL_FLAGS", "+S 1:1 +sbwt none -start_epmd false -kernel inet_dist_use_interface {127,0,0,1}")
 
-@pytest.fixture
-def forget(cluster, monkeypatch):
-    """Return a function that runs the module on the first node, and returns its result with the warnings."""
-    staying, leaving = cluster[0]
+    def connect(self, index):
+        return Connection(f"amqp://guest:guest@127.0.0.1:{self.ports[index]}//", transport_options={"confirm_publish": True})
 
-    def run(check=False, members=(staying, leaving), before_command=lambda command: None):
-        result = {"warnings": []}
+    def declare(self, index, queue, arguments, tasks=TASKS):
+        with self.connect(index) as connection:
+            channel = connection.channel()
+            channel.queue_declare(queue, durable=True, auto_delete=False, arguments=arguments)
+            for task in tasks:
+                channel.basic_publish(Message(task, delivery_mode=2, content_encoding="utf-8"), routing_key=queue)
+
+    def take(self, queue):
+        with self.connect(0) as connection:
+            channel = connection.channel()
+            return [message.body for message in iter(lambda: channel.basic_get(queue, no_ack=True), None)]
+
+    def members(self, queue):
+        """Return the indexes of a quorum queue's members according to Raft; none while it has no leader."""
+        lookup = f'{{ok, Q}} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"/">>, queue, <<"{queue}">>))'
+        found = self.controls[0]("eval", f"{lookup}, case ra:members(amqqueue:get_pid(Q)) of {{ok, All, _}} -> All; _ -> [] end.")
+        return [index for index, name in enumerate(self.names) if name in found]
+
+    def keep(self, count, check=False, members=None, before_command=lambda command: None):
+        """Run the module for the first nodes, and return its result."""
+        result = {}
 
         def end(**values):
             result.update(values)
@@ -57,53 +78,74 @@ def forget(cluster, monkeypatch):
             done = subprocess.run([f"/usr/lib/rabbitmq/bin/{command[0]}", *command[1:]], capture_output=True, text=True, check=False)
             return done.returncode, done.stdout, done.stderr
 
-        module = SimpleNamespace(params={"node": staying, "nodes": [staying], "members": members}, check_mode=check, get_bin_path=str)
-        vars(module).update(run_command=run_command, warn=result["warnings"].append, fail_json=end, exit_json=end)
-        monkeypatch.setattr(rabbitmq_forget, "AnsibleModule", lambda **_: module)
+        params = {"node": self.names[0], "nodes": self.names[:count], "members": self.names if members is None else members}
+        module = SimpleNamespace(params=params, check_mode=check, get_bin_path=str, run_command=run_command)
+        vars(module).update(warn=print, fail_json=end, exit_json=end)
+        self.monkeypatch.setattr(rabbitmq_forget, "AnsibleModule", lambda **_: module)
         with pytest.raises(Ended):
             rabbitmq_forget.main()
         return result
 
-    return run
+
+@pytest.fixture
+def start_cluster(tmp_path, monkeypatch):
+    with ExitStack() as stack:
+        yield lambda size: Cluster(stack, tmp_path, monkeypatch, size)
 
 
-def test_node_is_removed_only_when_its_own_queues_are_known_to_be_empty(cluster, forget):
-    nodes, connect = cluster
-    (_, on_staying), (leaving, on_leaving) = nodes.items()
-    queues = {"celery": {}, "taken": {}, "single": {"x-queue-type": "quorum", "x-quorum-initial-group-size": 1}}
+def test_node_leaves_only_after_its_queues_have_moved(start_cluster):
+    cluster = start_cluster(2)
+    cluster.controls[0]("set_policy", "celery-platform-temporary", "^events$", '{"max-length": 5}')
+    cluster.declare(1, "events", {})
+    cluster.declare(1, "shared", QUORUM)
+    cluster.declare(1, "single", QUORUM | {"x-quorum-initial-group-size": 1})
+    cluster.declare(1, "empty", {}, tasks=[])
 
-    def send(channel, queue):
-        channel.basic_publish(Message("task", delivery_mode=2), routing_key=queue)
+    assert "classic queues exist only there: empty in the vhost /. With" in cluster.keep(1, check=True)["msg"]
+    with cluster.connect(1) as connection:
+        connection.channel().queue_delete("empty")
 
-    assert "did not configure" in forget(members=[])["msg"]
+    assert cluster.keep(1)["forgotten"] == cluster.names[1:]
+    for queue in ("shared", "single"):
+        assert (cluster.members(queue), cluster.take(queue)) == ([0], TASKS)
 
-    on_staying("set_policy", "celery-platform-temporary", "^events$", '{"max-length": 5}')
-    with connect() as connection:
-        channel = connection.channel()
-        for queue, arguments in (queues | {"events": {}}).items():
-            channel.queue_declare(queue, durable=True, auto_delete=False, arguments=arguments)
-            send(channel, queue)
-        assert channel.basic_get("taken")
 
-        refusal = forget(check=True)["msg"]
-        assert "only there: celery in the vhost / (1), single in the vhost / (1), taken in the vhost / (1). Stop" in refusal
-        channel.queue_delete("single")
+@pytest.mark.slow
+def test_node_with_a_late_or_stopped_classic_queue_stays(start_cluster):
+    cluster = start_cluster(2)
+    assert "did not configure" in cluster.keep(1, members=[])["msg"]
 
-    on_leaving("eval", "rabbit:stop().")
-    refusal = forget()["msg"]
-    assert "may hold messages: celery in the vhost /, taken in the vhost /. Put" in refusal
-    assert f"rabbitmqctl forget_cluster_node {leaving}" in refusal
+    late = cluster.keep(1, before_command=lambda command: "rabbit, stop" in command[-1] and cluster.declare(1, "late", {}))
+    assert "exist only there: late in the vhost /" in late["msg"]
+    assert cluster.take("late") == TASKS
 
-    on_leaving("start_app")
-    with connect() as connection:
-        channel = connection.channel()
-        for queue in ("celery", "taken"):
-            wait_for("the message that was kept", lambda queue=queue: channel.basic_get(queue, no_ack=True))
+    cluster.controls[1]("eval", "rabbit:stop().")
+    assert "exist only there: late in the vhost /" in cluster.keep(1)["msg"]
 
-        late = forget(before_command=lambda command: "await_online_quorum" in command[-1] and send(channel, "celery"))
-        assert "only there: celery in the vhost / (1). Stop" in late["msg"]
-        assert channel.basic_get("celery", no_ack=True)
 
-    removed = forget()
-    assert removed["forgotten"] == [leaving]
-    assert removed["warnings"][1].endswith("existed only there: celery in the vhost /, taken in the vhost /")
+@pytest.mark.slow
+@pytest.mark.parametrize(("size", "kept"), [(3, 1), (5, 3)])
+@pytest.mark.parametrize("is_one_stopped", [False, True])
+def test_cluster_shrinks_by_two_nodes(start_cluster, size, kept, is_one_stopped):
+    cluster = start_cluster(size)
+    leaving = [size - 2, size - 1]
+    queues = []
+    # RabbitMQ chooses the members at random.
+    while len(queues) < size or not set(leaving) <= set(cluster.members(queues[-1])):
+        queues.append(f"queue{len(queues)}")
+        cluster.declare(len(queues) % size, queues[-1], QUORUM)
+    before = {queue: cluster.members(queue) for queue in queues}
+
+    if is_one_stopped:
+        for index in leaving:
+            cluster.controls[index]("eval", "rabbit:stop().")
+        refusal = cluster.keep(kept)["msg"]
+        assert "need a stopped node for their majority" in refusal
+        assert f"{queues[-1]} in the vhost /" in refusal
+        cluster.controls[leaving[0]]("start_app")
+        wait_for("unchanged members", lambda: {queue: cluster.members(queue) for queue in queues} == before, seconds=60)
+
+    assert cluster.keep(kept).get("forgotten") == sorted(cluster.names[kept:])
+    for queue in queues:
+        assert (cluster.members(queue), cluster.take(queue)) == (list(range(kept)), TASKS)
+    assert not cluster.keep(kept)["changed"]

@@ -13,7 +13,6 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.releases imp
 from ansible_collections.celery_platform.stack.plugins.module_utils.storage import stored_items
 from ansible_collections.celery_platform.stack.plugins.modules import (
     _uninstall,
-    rabbitmq_forget,
     rabbitmq_join,
     rabbitmq_retire,
     redis_restart,
@@ -69,15 +68,6 @@ def test_node_is_reset_only_if_the_inventorys_cluster_has_forgotten_it(error, fo
         rabbitmq_join.resume(rabbit, CLUSTER)
 
     assert (("force_reset",) in [call.args for call in rabbit.call_args_list]) is is_reset
-
-
-def test_node_that_a_quorum_queue_needs_is_not_stopped():
-    rabbit = Mock(return_value="false\n")
-
-    with pytest.raises(RabbitError, match="would lose their majority"):
-        rabbitmq_forget.forget(rabbit, THREE, True)
-
-    assert rabbit.call_count == 1
 
 
 @pytest.mark.parametrize(("roles", "reason"), [({}, "no Redis server responds"), ({"a:1": "master", "b:1": "master"}, "ambiguous")])

@@ -61,26 +61,31 @@ logger_std_h:filesync(default),
 halt(Status)
 """
 
-#: Returns the vhost, name and message count of each queue that has no copy on the nodes in Staying. The count is null if the queue does
-#: not respond. Exclusive queues end with their clients anyway, and the role's temporary queues hold only events and replies.
+#: Returns the fields of `Queue` in leaving.py for each queue that has a copy on one of Nodes. Needs APPLIED_INDEX.
+#: Exclusive queues end with their clients anyway, and the role's temporary classic queues hold only events and replies.
+#: Raft is asked for the members too, because a change that times out can leave RabbitMQ's queue record behind.
 #: Names are bytes after a 0, which keeps Erlang from printing them as text. RabbitMQ 3.10 lists a stopped node's queues separately.
-UNREPLICATED_QUEUES = r"""
+QUEUES_ON_NODES = r"""
 Mirrors = fun(Queue) -> case catch amqqueue:get_sync_slave_pids(Queue) of Pids when is_list(Pids) -> Pids; _ -> [] end end,
-Copies = fun(Queue) -> case amqqueue:get_type(Queue) of
-    rabbit_classic_queue -> [node(Pid) || Pid <- [amqqueue:get_pid(Queue) | Mirrors(Queue)], is_pid(Pid)];
-    _ -> maps:get(nodes, amqqueue:get_type_state(Queue), []) end end,
-Count = fun(Queue) ->
-    try
-        {ok, Ready, _} = rabbit_amqqueue:stat(Queue),
-        [{_, All}, {_, State}] = rabbit_amqqueue:info(Queue, [messages, state]),
-        true = lists:member(State, [running, idle, flow]),
-        max(Ready, All + 0)
-    catch _:_ -> null end end,
-IsTemporary = fun(Queue) -> case rabbit_policy:name(Queue) of <<"celery-platform-temporary", _/binary>> -> true; _ -> false end end,
-lists:usort([[[0 | binary_to_list(VHost)], [0 | binary_to_list(element(4, amqqueue:get_name(Queue)))], Count(Queue)]
+Recorded = fun(Queue) -> maps:get(nodes, amqqueue:get_type_state(Queue), []) end,
+Copies = fun
+    (rabbit_classic_queue, Queue) -> {[node(Pid) || Pid <- [amqqueue:get_pid(Queue) | Mirrors(Queue)], is_pid(Pid)], [], null};
+    (rabbit_quorum_queue, Queue) ->
+        {Server, _} = amqqueue:get_pid(Queue),
+        Online = [{Node, Index} || Node <- Recorded(Queue), Index <- [Applied({Server, Node})], Index >= 0],
+        case 2 * length(Online) > length(Recorded(Queue)) andalso (catch ra:members({Server, element(1, hd(Online))}, 1000)) of
+            {ok, Found, {_, Leader}} -> {Recorded(Queue) ++ [Node || {_, Node} <- Found], Online, atom_to_list(Leader)};
+            _ -> {Recorded(Queue), Online, null} end;
+    (_, Queue) -> {Recorded(Queue), [], null} end,
+IsTemporary = fun(Queue) -> case {amqqueue:get_type(Queue), rabbit_policy:name(Queue)} of
+    {rabbit_classic_queue, <<"celery-platform-temporary", _/binary>>} -> true; _ -> false end end,
+lists:usort([[[0 | binary_to_list(VHost)], [0 | binary_to_list(element(4, amqqueue:get_name(Queue)))],
+              atom_to_list(amqqueue:get_type(Queue)), [atom_to_list(Node) || Node <- Members],
+              [[atom_to_list(Node), Index] || {Node, Index} <- Indexes], Leading]
  || VHost <- rabbit_vhost:list_names(), Queue <- rabbit_amqqueue:list(VHost) ++ rabbit_amqqueue:list_down(VHost),
     amqqueue:get_exclusive_owner(Queue) =:= none, not IsTemporary(Queue),
-    not lists:any(fun(Node) -> lists:member(atom_to_binary(Node), Staying) end, Copies(Queue))])
+    {Members, Indexes, Leading} <- [Copies(amqqueue:get_type(Queue), Queue)],
+    lists:any(fun(Node) -> lists:member(atom_to_binary(Node), Nodes) end, Members)])
 """
 
 #: Returns the user who declared each exchange in Keys, as bytes after a 0, which keeps Erlang from printing them as text.
