@@ -115,7 +115,9 @@
       ansible.builtin.import_role:
         name: celery_platform.stack.celery_app
         tasks_from: pack.yml
-      when: ('celery_worker' in group_names or 'celery_beat' in group_names) and __site.reads_source
+      when:
+        - ('celery_worker' in group_names or 'celery_beat' in group_names)
+        - __site.deploys_application and not __celery_app.keeps_release
 
     - name: Read the deployed and the new settings
       ansible.builtin.set_fact:

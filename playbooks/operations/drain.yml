@@ -64,6 +64,25 @@
         msg: "{{ __drain_preview.text }}"
       when: __drain.drains
 
+    # --limit excludes the other hosts from the play.
+    - name: Read the releases of all hosts of this machine's applications
+      celery_platform.stack._running_releases:
+      delegate_to: "{{ item }}"
+      loop: "{{ __celery_app.machine_fleets.values() | flatten }}"
+      ignore_unreachable: true
+      register: __drain_releases
+      when: not __drain.drains
+
+    - name: Check that the host has the release of the other hosts
+      celery_platform.stack._operation:
+        name: drain
+        call: drain.require_fleet_release
+        facts:
+          names: "{{ __site.machine_names }}"
+          fleets: "{{ __celery_app.machine_fleets }}"
+          listings: "{{ __drain_releases.results }}"
+      when: not __drain.drains
+
     - name: Drain or undrain the host
       celery_platform.stack.celery_drain:
         state: "{{ __drain.options.state }}"

@@ -23,12 +23,13 @@ options:
     description: Branch, tag or commit of I(repository).
     type: str
     default: HEAD
-  commit:
+  copy:
     description: >-
-      The result C(commit) of an earlier run. Unless it is empty or dirty, that commit is packed instead of I(version), or instead of the
-      files in a local I(source).
-    type: str
-    default: ""
+      A release that was copied from a host. Nothing is packed. Its archive gets the logins of the current requirements, if it needs any.
+    type: dict
+    suboptions:
+      archive: {description: The path of the archive., type: path, required: true}
+      id: {description: The release's ID., type: str, required: true}
   subdirectory:
     description: The application's directory in I(repository), if it is not the root. Only this directory is packaged.
     type: str
@@ -167,6 +168,10 @@ unpinned:
   description: Requirements without an exact version, each with file and line.
   returned: always
   type: list
+build_packages:
+  description: The Debian packages that the build needs.
+  returned: always
+  type: list
 required_python:
   description: The Python versions that the application supports, for M(celery_platform.stack.check_python).
   returned: always
@@ -195,11 +200,12 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.host.private_environment import take_environment
+from ..module_utils.sources.copies import prepare_copy
 from ..module_utils.sources.dependencies import Package
 from ..module_utils.sources.packing import PackingError, Request, pack_release
 
 PATHS = ("source", "requirements", "runtime", "dest")
-TEXTS = ("commit", "subdirectory", "member", "state", "group", "build_id")
+TEXTS = ("subdirectory", "member", "state", "group", "build_id")
 LISTS = ("exclude", "include", "python_path", "extras", "groups", "vendor", "state_paths", "build_commands", "build_packages")
 ARGUMENTS: dict[str, dict[str, Any]] = {
     **{name: {"type": "path", "required": True} for name in PATHS},
@@ -219,6 +225,7 @@ ARGUMENTS: dict[str, dict[str, Any]] = {
         },
     },
 }
+COPY = {"type": "dict", "options": {"archive": {"type": "path", "required": True}, "id": {"type": "str", "required": True}}}
 
 
 def request_of(module: AnsibleModule) -> Request:
@@ -235,9 +242,12 @@ def request_of(module: AnsibleModule) -> Request:
 
 def main() -> None:
     """Run the module."""
-    module = AnsibleModule(argument_spec=ARGUMENTS, supports_check_mode=True)
+    module = AnsibleModule(argument_spec=ARGUMENTS | {"copy": COPY}, supports_check_mode=True)
     try:
-        release = pack_release(request_of(module), module.warn, check_mode=module.check_mode)
+        if copy := module.params["copy"]:
+            release = prepare_copy(Path(copy["archive"]), copy["id"], request_of(module), module.warn)
+        else:
+            release = pack_release(request_of(module), module.warn, check_mode=module.check_mode)
     except PackingError as error:
         module.fail_json(msg=str(error))
     module.exit_json(changed=False, **dataclasses.asdict(release))

@@ -1,15 +1,23 @@
 """Hosts that join a running fleet: their release, the limit, and the host of a scheduled companion. The probes' results are given."""
 
+import gzip
 import json
 import os
+import shutil
 import socket
 import subprocess
 import sys
-import tarfile
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 import yaml
+from ansible_collections.celery_platform.stack.plugins.module_utils.builds import kept_archive
+from ansible_collections.celery_platform.stack.plugins.module_utils.releases.release_history import KEPT_ARCHIVE
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources import archive
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources.commits import commit_of
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.drain import require_fleet_release
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.options import RefusedError
 
 from support import REPOSITORY, preflight
 
@@ -18,9 +26,10 @@ TIMER = "celery-orders-timer@clean.timer"
 COMPANIONS = [{"name": "clean", "command": "true", "schedule": "daily"}, {"name": "web", "command": "true"}]
 
 
-def probe(release="", commit="", drained=False, timers=()):
+def probe(release="", commit="", drained=False, timers=(), home="/opt/celery/orders", **facts):
     """Return the preflight's result for a host. Without a release, the host is new."""
-    found = {"release": f"/opt/celery/orders/releases/{release}-py3.13", "image": "", "commit": commit, "timers": list(timers)}
+    found = {"release": f"{home}/releases/{release}-py3.13", "image": "", "commit": commit, "timers": list(timers)}
+    found |= {"source": "shop", "has_archive": True, **facts}
     ownership = preflight.PROBE["ownership"] | {"applications": {"orders": found} if release else {}}
     paths = preflight.PROBE["host"]["paths"] + ["/etc/celery/drained.prom"] * drained
     return preflight.PROBE | {"roles": ["celery_app"], "ownership": ownership, "host": preflight.PROBE["host"] | {"paths": paths}}
@@ -68,6 +77,9 @@ def test_scheduled_companion_runs_on_one_host(tmp_path, probes, expected):
         ([probe("bbb"), OLD, OLD], False, ""),
         ([probe("bbb", drained=True), None, None], False, ""),
         ([probe(), OLD, probe("bbb")], True, "different releases of orders: aaa on app2; bbb on app3"),
+        ([probe(), probe("aaa", has_archive=False), OLD], True, ""),
+        ([probe(), probe("aaa", has_archive=False), None], True, "no host of this run has kept its archive"),
+        ([probe(), probe("aaa", image="localhost/orders:aaa"), None], True, "the runtime of the other hosts"),
         ([probe(), None, None], True, "--limit app1,app2,one"),
         ([probe(), probe(), probe()], True, "without --keep-release first"),
     ],
@@ -98,22 +110,33 @@ def test_deploy_commands_do_not_run_on_a_new_host(tmp_path):
 class Project:
     """An application in a Git repository, and the tasks of a deploy that pack it."""
 
-    def __init__(self, folder, is_url=False):
+    def __init__(self, folder):
         self.folder, self.repository = folder, folder / "repository"
         (self.repository / "shop").mkdir(parents=True)
         (self.repository / "shop/requirements.txt").write_text("celery==5.7.0\n")
         self.git("init", "--quiet", "--initial-branch=main")
-        self.source = f"git+file://{self.repository}@main#subdirectory=shop" if is_url else f"{self.repository}/shop"
+        self.source = f"{self.repository}/shop"
         (folder / "lookup_plugins").symlink_to(REPOSITORY / "playbooks/lookup_plugins")
 
     def git(self, *words):
         return subprocess.check_output(["git", "-C", self.repository, "-c", "user.name=CI", "-c", "user.email=ci@localhost", *words])
 
-    def write(self, code, commit=True):
+    def write(self, code, requirements=""):
         (self.repository / "shop/tasks.py").write_text(code)
-        if commit:
-            self.git("add", "--all")
-            self.git("commit", "--quiet", "--message", code)
+        (self.repository / "shop/requirements.txt").write_text(f"{requirements}celery==5.7.0\n")
+        self.git("add", "--all")
+        self.git("commit", "--quiet", "--message", code)
+
+    def deploy(self):
+        """Pack the source, and keep its archive as a host's build does. Return the preflight's result for that host."""
+        code, shown, packed = self.pack()
+        assert code == 0, shown
+        deployed = probe(packed["id"], packed["commit"], home=self.folder / "host")
+        self.kept = self.folder / f"host/releases/{packed['id']}-py3.13" / KEPT_ARCHIVE
+        self.kept.parent.mkdir(parents=True)
+        kept_archive.keep(Path(packed["archive"]), self.kept)
+        shutil.rmtree(self.folder / "build")
+        return deployed
 
     def play(self, tasks, hosts, *arguments, **variables):
         variables |= {"ansible_connection": "local", "ansible_python_interpreter": sys.executable, "celery_app_name": "orders"}
@@ -135,7 +158,7 @@ class Project:
         """Return the exit status, the output and the packed release: of a first deploy, or for a host that joins a `deployed` release."""
         hosts = {"new": {"__common_probe": probe()}} | ({"deployed": {"__common_probe": deployed}} if deployed else {})
         tasks = [
-            {"import_role": {"name": "celery_app", "tasks_from": "pack.yml"}, "when": "__site.reads_source"},
+            {"import_role": {"name": "celery_app", "tasks_from": "pack.yml"}, "when": "not __celery_app.keeps_release"},
             {"copy": {"content": "{{ __celery_app.packed | to_json }}", "dest": f"{self.folder}/packed.json"}, "run_once": True},
         ]
         variables = {"site_keep_release": bool(deployed), "__site_facts": {"facts": {"python": {"version": {"major": 3, "minor": 13}}}}}
@@ -143,41 +166,90 @@ class Project:
         return code, shown, None if code else json.loads((self.folder / "packed.json").read_text())
 
 
-@pytest.mark.parametrize("is_url", [False, True])
-def test_new_host_gets_the_recorded_commit(tmp_path, is_url):
-    project = Project(tmp_path, is_url)
-    if not is_url:
-        library = Project(tmp_path / "library")
-        library.write("library")
-        project.git("-c", "protocol.file.allow=always", "submodule", "--quiet", "add", "../library/repository", "shop/library")
+def test_new_host_copies_the_running_release_without_the_source(tmp_path):
+    project = Project(tmp_path)
     project.write("released = True")
-    code, shown, released = project.pack()
-    assert code == 0, shown
-    Path(released["archive"]).unlink()
-    project.write("released = False")
-    project.write("unfinished", commit=False)
+    deployed = project.deploy()
+    shutil.rmtree(project.repository)
 
-    code, shown, packed = project.pack(probe(released["id"], released["commit"]))
+    code, shown, packed = project.pack(deployed)
 
     assert code == 0, shown
-    with tarfile.open(packed["archive"]) as archive:
-        assert archive.extractfile("app/tasks.py").read() == b"released = True"
-    assert (packed["commit"], (project.repository / "shop/tasks.py").read_text()) == (released["commit"], "unfinished")
+    assert project.kept.parent.name == f"{packed['id']}-py3.13"
+    assert kept_archive.read(Path(packed["archive"]), "app/tasks.py") == {"app/tasks.py": "released = True"}
+    assert Path(packed["archive"]).parent.stat().st_mode & 0o077 == 0
+
+
+@pytest.mark.slow
+def test_copied_release_gets_the_current_login(tmp_path, monkeypatch):
+    project = Project(tmp_path)
+    index = "--extra-index-url https://ci:${TOKEN}@index.invalid/simple\n"
+    project.write("released = True", index)
+    monkeypatch.setenv("TOKEN", "expired-token")
+    deployed = project.deploy()
+
+    project.write("released = False", index)
+    monkeypatch.setenv("TOKEN", "current-token")
+    code, shown, packed = project.pack(deployed)
+    assert (code, "current-token" in shown) == (0, False), shown
+    files = kept_archive.read(Path(packed["archive"]), "app/tasks.py", "indexes.txt")
+    assert files["app/tasks.py"] == "released = True"
+    assert "https://ci:current-token@index.invalid/simple" in files["indexes.txt"]
+
+    project.write("no index")
+    code, shown, _ = project.pack(deployed)
+    assert (code, "needs a login for index.invalid" in shown) == (2, True), shown
+
+
+def test_kept_archive_is_private_and_has_no_login(tmp_path):
+    text = "-i https://ci:{0}-a@host/simple\nkit @ git+https://{0}-b@host/kit.git@v1\nssh @ git+ssh://git@host/ssh.git@v2\n"
+    packed, kept = tmp_path / "packed.tar.gz", tmp_path / KEPT_ARCHIVE
+    archive.write(packed, [("app/link", archive.Link("/state")), ("requirements.txt", text.format("expired").encode())])
+
+    kept_archive.keep(packed, kept)
+    assert b"expired" not in gzip.decompress(kept.read_bytes())
+    assert kept.stat().st_mode & 0o777 == 0o600
+
+    kept_archive.restore_logins(kept, text.format("current").replace("@v1", "@v9"))
+    assert kept_archive.requirements(kept) == {"requirements.txt": text.format("current")}
+
+
+@pytest.mark.parametrize(("conversion", "suffix"), [("attribute", ""), ("setting", ""), ("editor", "-dirty")])
+def test_line_endings_that_git_converts_are_no_change(tmp_path, conversion, suffix):
+    project = Project(tmp_path)
+    if conversion == "attribute":
+        (project.repository / ".gitattributes").write_text("tasks.py text eol=crlf\n")
+    project.git("config", "core.autocrlf", str(conversion == "setting"))
+    project.write("released = True\n")
+    source = Path(project.source)
+    (source / "tasks.py").write_bytes(b"released = True\r\n")
+    assert commit_of(source, list(source.iterdir())) == project.git("rev-parse", "HEAD").decode()[:12] + suffix
+
+
+def listing(release, drained=False, rolled_back=()):
+    return {"drained": drained, "applications": {"orders": {"current": release, "rolled_back": rolled_back}}}
+
+
+UNREACHABLE = {"unreachable": True}
 
 
 @pytest.mark.parametrize(
-    ("commit", "reason"),
+    ("others", "refusal"),
     [
-        ("{}-dirty", "It was built with uncommitted changes"),
-        pytest.param("{}", "now gives another release", marks=pytest.mark.slow),
-        pytest.param("0123456789ab", "A new host needs the commit 0123456789ab", marks=pytest.mark.slow),
+        ([listing("b"), listing("a", drained=True)], ""),
+        ([listing("b"), UNREACHABLE], ""),
+        ([listing("b", drained=True), {"drained": False, "applications": {}}], ""),
+        ([listing("b", drained=True, rolled_back=["c"]), listing("c", drained=True)], ""),
+        ([listing("a"), UNREACHABLE], "release b of orders, but app2 has a. Run `.*deploy --keep-release`"),
+        ([listing("a"), listing("b")], "Give all hosts one release"),
+        ([listing("b", drained=True), UNREACHABLE], "unreachable: app3"),
+        ([listing("a", drained=True, rolled_back=["b"]), listing("b", drained=True)], "Undrain app2 first"),
     ],
 )
-def test_release_that_cannot_be_built_again_is_refused(tmp_path, commit, reason):
-    project = Project(tmp_path)
-    project.write("released = True")
-    code, shown, _ = project.pack(probe("aaa", commit.format(project.git("rev-parse", "HEAD").decode()[:12])))
-    assert (code, reason in shown) == (2, True), shown
+def test_undrain_requires_the_release_of_the_fleet(others, refusal):
+    listings = [found | {"item": host} for host, found in zip(HOSTS, [listing("b", drained=True), *others], strict=True)]
+    with pytest.raises(RefusedError, match=refusal) if refusal else nullcontext():
+        assert require_fleet_release({}, names=["app1"], fleets={"orders": HOSTS}, listings=listings) == {}
 
 
 @pytest.mark.parametrize(

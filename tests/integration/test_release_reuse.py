@@ -11,8 +11,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.module_utils.builds import build_packages, shared_environment
+from ansible_collections.celery_platform.stack.plugins.module_utils.builds import build_packages, kept_archive, shared_environment
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds.build_errors import BuildError
+from ansible_collections.celery_platform.stack.plugins.module_utils.releases.release_history import KEPT_ARCHIVE
 
 from support.build_site import BACKEND, UV, Site, borrow_pip, offline_site, project, write
 from support.private_server import commit, serve
@@ -74,6 +75,8 @@ def test_code_change_needs_no_index_and_no_build_packages(site: Site, apt_instal
 
     assert shares(first, second)
     assert (apt_installs, site.messages) == ([["gcc"]], [])
+    for release in (first, second):
+        assert kept_archive.read(release / KEPT_ARCHIVE, "app/shop.py") == {"app/shop.py": (release / "app/shop.py").read_text()}
     assert installed(second, "application.pth").read_text() == f"{second}/app/src\n{second}/app\n"
     assert installed(first, "application.pth").read_text() == f"{first}/app\n"
     bytecode = [next(installed(release, "__pycache__").glob("tool_cli.*.pyc")) for release in (first, second)]

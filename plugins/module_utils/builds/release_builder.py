@@ -23,6 +23,7 @@ from ..host import safe_paths
 from . import build_sandbox, host_configuration, python_probe
 from .build_errors import BuildError, Conflict, HostError, host_cause, index_failure, offered_versions
 from .build_packages import installed_packages
+from .kept_archive import REQUIREMENT_FILES
 from .lock_sources import split_by_hashes
 from .logins import Netrc, variables_of_git, without_repository_logins
 from .requirements_file import RUNTIME_EXTRAS, SOURCE, give_way, needs_of, project_name, without_logins
@@ -31,7 +32,7 @@ from .url_logins import encode_index_logins
 #: The source of the program that a release's own Python runs.
 PROBE = inspect.getsource(python_probe)
 #: Files with secrets in their lines (addresses of indexes and repositories).
-PRIVATE = ("requirements.txt", "constraints.txt", "indexes.txt")
+PRIVATE = REQUIREMENT_FILES
 #: Lines of pip's output that are told at most.
 TOLD = 15
 #: Of pip: the project that it begins with, by name or by the archive of its source.

@@ -13,7 +13,8 @@ from typing import Any
 
 from packaging.specifiers import InvalidSpecifier, SpecifierSet
 
-from . import build_cache, build_sandbox, host_configuration, release_builder, shared_environment, uv_compatibility
+from ..releases.release_history import KEPT_ARCHIVE
+from . import build_cache, build_sandbox, host_configuration, kept_archive, release_builder, shared_environment, uv_compatibility
 from .build_errors import BuildError, HostError
 from .environment_inputs import Inputs, installer_settings
 from .managed_uv import ManagedUv, UvUnavailable
@@ -104,9 +105,10 @@ class RecordedRelease(release_builder.Release):
         return TEMPORARY_REQUIREMENTS
 
     def build(self, archive: Path, replaces_uv: bool = False) -> None:
-        """Build the release, as `Release.build` does."""
+        """Build the release as `Release.build` does, and keep its archive for new hosts."""
         super().build(archive, replaces_uv)
         (self.path / TEMPORARY_REQUIREMENTS).unlink(missing_ok=True)
+        kept_archive.keep(archive, self.path / KEPT_ARCHIVE)
 
 
 class ManagedUvRelease(RecordedRelease):

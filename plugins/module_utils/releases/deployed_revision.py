@@ -18,7 +18,7 @@ from ..formats.layout import KEY_ID_SIZE
 from ..host import safe_paths
 from ..host.text import printable
 from ..upgrades import old_formats
-from .release_history import HISTORY_FILE
+from .release_history import HISTORY_FILE, KEPT_ARCHIVE
 from .revisions import TIMERS
 
 #: One directory for each application.
@@ -103,6 +103,8 @@ class Revision:
     def profile(self) -> dict[str, Any]:
         """Return the facts that the filter `storage_plans` compares. They contain no secret. A damaged revision has an `error`."""
         found: dict[str, Any] = {"release": self.release(), "image": self.text("release/image"), **self.origin()}
+        found["source"] = printable(self.text("release/.complete").strip(), 1000)
+        found["has_archive"] = (self.directory / "release" / KEPT_ARCHIVE).is_file()
         found["timers"] = sorted(path.name for path in self.directory.glob(f"{TIMERS}/*.timer"))
         try:
             settings: dict[str, Any] = {name: value for name, value in self.settings().items() if name in STORAGE_SETTINGS}

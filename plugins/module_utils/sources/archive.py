@@ -16,6 +16,8 @@ from .selection import ALWAYS_EXCLUDED, files_of
 
 #: The time of every packed file, in seconds since 1970: 1 January 2000. Wheels are zip files, which refuse times before 1980.
 PACKED_TIME = 946_684_800
+#: The file from which a new host's deploy learns the Python versions that a copied release supports. It does not affect the ID.
+REQUIRED_PYTHON = "required-python.json"
 
 
 class Link(str):

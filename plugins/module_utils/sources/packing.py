@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import fcntl
 import hashlib
+import json
 import tomllib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -45,7 +46,6 @@ class Request:
     dest: Path
     repository: str = field(default="", repr=False)
     version: str = "HEAD"
-    commit: str = ""
     subdirectory: str = ""
     package: dependencies.Package | None = None
     exclude: Sequence[str] = ()
@@ -65,11 +65,6 @@ class Request:
     vendor: Sequence[str] = ()
     environment: Mapping[str, str] = field(default_factory=dict, repr=False)
 
-    @property
-    def recorded_commit(self) -> str:
-        """The commit to pack instead of the current source; '' if there is none."""
-        return self.commit if commits.is_complete(self.commit) else ""
-
 
 @dataclass(frozen=True)
 class PackedRelease:
@@ -80,6 +75,7 @@ class PackedRelease:
     archive: str
     unpinned: list[str]
     required_python: RequiredPython
+    build_packages: list[str]
 
 
 @dataclass(frozen=True)
@@ -111,13 +107,20 @@ def pack_release(request: Request, warn: Warn, *, check_mode: bool = False) -> P
                 application = _without_indexes(application)
             release = _describe(request, application, vendored)
         except (BadRequirements, OSError, tomllib.TOMLDecodeError) as error:
-            message = f"Cannot package the application: {error}"
-            if request.recorded_commit:
-                message += commits.advice(request.recorded_commit)
-            raise PackingError(message) from error
-        _write_archive(Path(release.archive), request, application, vendored)
+            raise PackingError(f"Cannot package the application: {error}") from error
+        _write_archive(release, request, application, vendored)
         _warn_of_omissions(request, application, warn)
     return release
+
+
+def current_requirements(request: Request, warn: Warn) -> str:
+    """Return the text of the source's requirements, with their logins. Raises PackingError if they cannot be read."""
+    with _locked(request.dest):
+        try:
+            application = _read_application(_obtain_source(request), warn, check_mode=True)
+        except (BadRequirements, OSError, tomllib.TOMLDecodeError) as error:
+            raise PackingError(f"Cannot read the application's requirements: {error}") from error
+    return "\n".join(line.text for line in application.lines)
 
 
 @contextlib.contextmanager
@@ -136,20 +139,12 @@ def _obtain_source(request: Request) -> Request:
         empty.mkdir(exist_ok=True)
         request = replace(request, source=empty, requirements=empty / "requirements.txt")
 
-    commit = request.recorded_commit
     if request.repository:
-        repository.fetch(request.repository, commit or request.version, request.source)
+        repository.fetch(request.repository, request.version, request.source)
         return replace(request, source=repository.subdirectory_of(request.source, request.subdirectory))
     if not request.source.exists():
         raise PackingError(f"Cannot package the application: {request.source} does not exist. Check celery_app_source.")
-    if not commit or commits.commit_of(request.source, _chosen_files(request)) == commit:
-        return request
-    source, requirements, *private = commits.check_out(commit, request.dest, request.source, request.requirements, *request.private)
-    return replace(request, source=source, requirements=requirements, private=[str(path) for path in private])
-
-
-def _chosen_files(request: Request) -> list[Path]:
-    return selection.chosen_files(request.source, request.exclude, request.include, request.private)
+    return request
 
 
 def _read_application(request: Request, warn: Warn, check_mode: bool) -> Application:
@@ -159,7 +154,7 @@ def _read_application(request: Request, warn: Warn, check_mode: bool) -> Applica
         return Application([], lines, locked)
 
     lines = dependencies.required(request.requirements, source, request.extras, request.groups, warn, request.member, request.environment)
-    files = _chosen_files(request) if source.is_dir() else []
+    files = selection.chosen_files(source, request.exclude, request.include, request.private) if source.is_dir() else []
     for warning in selection.exclusion_warnings(source, files, request.exclude, request.private):
         warn(warning)
     return Application(files, lines, locked=request.requirements.name in lock_file.NAMES)
@@ -255,15 +250,18 @@ def _describe(request: Request, application: Application, vendored: Path | None)
         archive=str(request.dest / f"{name}.tar.gz"),
         unpinned=unpinned(application.lines),
         required_python=required_python(request.source, request.requirements, application.lines, installed=is_installed),
+        build_packages=list(request.build_packages),
     )
 
 
-def _write_archive(path: Path, request: Request, application: Application, vendored: Path | None) -> None:
+def _write_archive(release: PackedRelease, request: Request, application: Application, vendored: Path | None) -> None:
+    path = Path(release.archive)
     # An existing archive of the same release may have logins that have expired.
     has_logins = _without_logins(application) != application
     if path.exists() and not has_logins:
         return
     entries = list(_entries(request, application))
+    entries.append((archive.REQUIRED_PYTHON, json.dumps(release.required_python).encode()))
     if vendored:
         entries += [(f"vendor/{wheel.name}", wheel) for wheel in sorted(vendored.iterdir())]
     archive.write(path, entries)

@@ -74,9 +74,7 @@ def _fetch_references(folder: Path, version: str, variables: Mapping[str, str]) 
     try:
         git(folder, "fetch", "--quiet", "--force", "--prune", "origin", *references, variables=variables)
     except OSError as error:
-        raise OSError(
-            f"{error}\nTo change only settings, set site_keep_release (--keep-release). Only a new host needs the source."
-        ) from None
+        raise OSError(f"{error}\nTo change only settings, set site_keep_release (--keep-release).") from None
 
 
 def _resolve(folder: Path, version: str, url: str) -> str:

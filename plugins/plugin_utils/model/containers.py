@@ -26,6 +26,8 @@ class Image(Section):
         application, settings = self.model.celery_app, self.settings
         if application.fleet.keeps_release:
             return application.source.running_value("image")
+        if application.fleet.joins:
+            return application.fleet.fleet_release["image"]
         if pulled := settings.text("celery_app_image"):
             return f"localhost/{application.name}:{digest(pulled)[:12]}"
         inputs = [*settings.items("celery_app_packages"), *settings.items("celery_app_build_packages"), settings.text("image_python_base")]

@@ -99,8 +99,8 @@ class Site(Section):
 
     @derived
     def reads_source(self) -> bool:
-        """Whether the run needs the application's source."""
-        return self.deploys_application and not self.model.celery_app.fleet.keeps_release
+        """Whether the run builds a release from the application's source."""
+        return self.deploys_application and not self.settings.switch("site_keep_release")
 
     @derived
     def is_new(self) -> bool:

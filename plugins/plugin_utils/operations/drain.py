@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from ...module_utils.host.text import counted, printable
+from ..commands import command
 from .options import RefusedError
 
 #: The active tasks that are listed for one host.
@@ -21,6 +22,57 @@ def plan(options: Mapping[str, Any], *, hosts: Sequence[str], limited: bool) -> 
         raise RefusedError(f"No host was specified. Name one of: {', '.join(hosts)}. With ansible-playbook, use --limit.")
     drains = options["state"] == "drained"
     return {"operation": "drain" if drains else "undrain", "drains": drains}
+
+
+def require_fleet_release(
+    _: Mapping[str, Any], *, names: Sequence[str], fleets: Mapping[str, Sequence[str]], listings: Sequence[Mapping[str, Any]]
+) -> dict[str, Any]:
+    """Refuse to undrain a machine unless it has the release of the other hosts, for each of its applications.
+
+    Args:
+        names: the machine's names in the inventory.
+        fleets: the hosts of each of its applications.
+        listings: the loop's results of the module `_running_releases` for these hosts.
+    """
+    answers = {listing["item"]: listing for listing in listings if "applications" in listing}
+    for application, hosts in fleets.items():
+        host = next(name for name in hosts if name in names)
+        if host not in answers:
+            raise RefusedError(f"{host} was not undrained, because it is unreachable.")
+        if answers[host]["drained"] and application in answers[host]["applications"]:
+            _require_release(application, host, hosts, answers)
+    return {}
+
+
+def _require_release(application: str, host: str, hosts: Sequence[str], answers: Mapping[str, Mapping[str, Any]]) -> None:
+    found = {name: answers[name]["applications"].get(application) for name in hosts if name in answers}
+    deployed = {name: state for name, state in found.items() if state}
+    own = deployed[host]["current"]
+    refusal = f"{host} was not undrained, because"
+
+    fleet = {name: state["current"] for name, state in deployed.items() if not answers[name]["drained"]}
+    is_serving = bool(fleet)
+    if not is_serving:
+        if unreachable := [name for name in hosts if name not in answers]:
+            raise RefusedError(
+                f"{refusal} the release that {application} should run is unknown. No reachable host serves it, and these hosts are "
+                f"unreachable: {', '.join(unreachable)}. Try again when one is back, or remove lost hosts from the inventory."
+            )
+        # All hosts are drained, so only a rollback shows which of their releases is obsolete.
+        rolled_back = {release for state in deployed.values() for release in state["rolled_back"] if release != state["current"]}
+        fleet = {name: state["current"] for name, state in deployed.items() if state["current"] not in rolled_back}
+
+    releases = set(fleet.values())
+    if releases == {own} or {state["current"] for state in deployed.values()} == {own}:
+        return
+    others = ", ".join(f"{name} has {state['current']}" for name, state in deployed.items() if state["current"] != own)
+    if len(releases) != 1:
+        fix = f"Give all hosts one release with `{command('deploy')}` or `{command('rollback')}`"
+    elif is_serving:
+        fix = f"Run `{command('deploy --keep-release')}`"
+    else:
+        fix = f"Undrain {next(iter(fleet))} first, and run `{command('deploy --keep-release')}`"
+    raise RefusedError(f"{refusal} it has the release {own} of {application}, but {others}. {fix}, and then undrain it.")
 
 
 def preview(

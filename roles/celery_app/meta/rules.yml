@@ -76,6 +76,17 @@ rules:
       | map('join', ' on ') | join('; ') }}
     file: none, the release is on the hosts
     allowed: one release. Complete the deploy or the rollback first
+  - variable: "{{ inventory_hostname }}"
+    that: not __celery_app.joins or __celery_app.fleet_releases | length != 1 or __celery_app.fleet_release.origin != ''
+    problem: cannot copy the running release of {{ celery_app_name }}, because no host of this run has kept its archive
+    file: none, the release is on the hosts
+    allowed: >-
+      a release that Celery Platform 0.10.0 or later has built. Add --limit '!{{ inventory_hostname }}', or deploy without --keep-release.
+      That installs celery_app_source on all hosts, so check that it names the code that they should run, especially after a rollback
+  - variable: celery_app_runtime
+    that: not __celery_app.joins or not __celery_app.fleet_release.origin | default('')
+      or (__celery_app.fleet_release.image != '') == __celery_app.in_container
+    allowed: the runtime of the other hosts, because this host copies their release. To change it, deploy without --keep-release
   - variable: celery_app_runtime
     that: not site_keep_release or not __celery_app.running.release | default('')
       or (__celery_app.running.image != '') == __celery_app.in_container

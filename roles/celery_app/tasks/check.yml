@@ -8,7 +8,10 @@
     application: "{{ celery_app_name }}"
     release: "{{ __celery_app.next }}/release"
     user: "{{ celery_app_user }}"
-  when: celery_app_build_commands | length > 0 and (__celery_app_rollback is defined or not __celery_app.keeps_release)
+  when:
+    # A copied release brings its own commands.
+    - celery_app_build_commands | length > 0 or (__celery_app_rollback is not defined and __celery_app.joins)
+    - __celery_app_rollback is defined or not __celery_app.keeps_release
 
 # All hosts, before any of them is switched: what does not start must not become current anywhere.
 - name: Check that the application starts with its settings
@@ -20,7 +23,7 @@
     compare: "{{ inventory_hostname == __celery_app.first_host }}"
     releases: "{{ celery_app_home }}/releases"
     keep_releases: "{{ celery_app_keep_releases }}"
-    commit: "{{ __celery_app.packed.commit | default('') }}"
+    commit: "{{ __celery_app.fleet_release.commit if __celery_app.joins else __celery_app.packed.commit | default('') }}"
     rollback: "{{ __celery_app_rollback | default(omit) }}"
     deploy_commands: "{{ celery_app_deploy_commands | map('hash', 'sha256') if __celery_app_rollback is not defined else omit }}"
     keep_release: "{{ site_keep_release }}"

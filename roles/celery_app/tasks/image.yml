@@ -7,10 +7,11 @@
 # Once, for all hosts that lack it.
 - name: Create the image on the controller
   when:
-    - not celery_app_image
+    - not celery_app_image and not __celery_app.joins
     - not ansible_check_mode
     - inventory_hostname == __celery_app.builder
-    - __celery_app.hosts | select('in', ansible_play_hosts) | map('extract', hostvars)
+    - &is_missing
+      __celery_app.hosts | select('in', ansible_play_hosts) | map('extract', hostvars)
       | map(attribute='__celery_app_image_found.paths', default=['kept']) | select('equalto', []) | length > 0
   delegate_to: localhost
   become: false
@@ -28,6 +29,17 @@
       environment: "{{ __image.environment }}"
       changed_when: true
 
+- name: Copy the running image for new hosts
+  ansible.builtin.include_tasks:
+    file: fetch.yml
+    apply:
+      tags: [celery_app, celery_app_release]
+  when:
+    - __celery_app.joins and not __celery_app.pulls_image
+    - not ansible_check_mode
+    - inventory_hostname == __celery_app.builder
+    - *is_missing
+
 - name: Copy the image to the host
   when:
     - __celery_app_image_found.paths | length == 0
@@ -42,25 +54,25 @@
     - name: Copy the image from its registry
       containers.podman.podman_image:
         name: "{{ celery_app_image }}"
-      when: celery_app_image | length > 0
+      when: __celery_app.pulls_image
 
     - name: Copy the image
       ansible.builtin.copy:
-        src: "{{ __celery_app.image_archive }}"
+        src: "{{ __celery_app.copied_archive if __celery_app.joins else __celery_app.image_archive }}"
         dest: "{{ __celery_app.release_directory }}.tar"
         owner: root
         group: root
         mode: "0600"
-      when: not celery_app_image
+      when: not __celery_app.pulls_image
 
     - name: Install the image
       containers.podman.podman_load:
         path: "{{ __celery_app.release_directory }}.tar"
-      when: not celery_app_image
+      when: not __celery_app.pulls_image
 
     - name: Configure the image tag that the units use
       containers.podman.podman_tag:
-        image: "{{ celery_app_image or __image.name }}"
+        image: "{{ celery_app_image if __celery_app.pulls_image else __image.name }}"
         target_names: ["{{ __image.name }}"]
 
     # The last one says that the others are there.
@@ -70,4 +82,4 @@
           - {path: "{{ __celery_app.release_directory }}.tar", state: absent}
           - {path: "{{ __celery_app.release_directory }}/image", content: "{{ __image.name }}"}
           - path: "{{ __celery_app.release_directory }}/.complete"
-            content: "{{ celery_app_image or __celery_app.source_shown }}\n"
+            content: "{{ __celery_app.release_source }}\n"

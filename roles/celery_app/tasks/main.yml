@@ -25,7 +25,7 @@
   when:
     - not __celery_app.keeps_release
     - __celery_app.packed is not defined
-    - not celery_app_image
+    - __celery_app.has_archive
   tags: [celery_app, celery_app_release]
 
 - name: Create the application account

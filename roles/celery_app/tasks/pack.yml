@@ -1,10 +1,17 @@
 ---
+- name: Copy the running release for new hosts
+  ansible.builtin.include_tasks:
+    file: fetch.yml
+    apply:
+      tags: [always]
+  when: __celery_app.joins and inventory_hostname == __celery_app.builder and not __celery_app.in_container
+
 - name: Create the application archive
   celery_platform.stack.celery_release:
     source: "{{ __celery_app_source }}"
     repository: "{{ __celery_app.git.repository }}"
     version: "{{ __celery_app.git.version }}"
-    commit: "{{ __celery_app.fleet_releases[0].commit if __celery_app.joins and __celery_app.fleet_releases else omit }}"
+    copy: "{{ {'archive': __celery_app.copied_archive, 'id': __celery_app.fleet_release.id} if __celery_app.joins else omit }}"
     subdirectory: "{{ __celery_app.subdirectory }}"
     requirements: "{{ __celery_app_requirements }}"
     package: "{{ celery_app_source | celery_platform.stack._packaged_source(__pins, __interpreters) if __is_package else omit }}"
@@ -42,24 +49,7 @@
       else 'python:' ~ celery_app_python if __celery_app.python_directory else __celery_app.host_pythons }}"
   when:
     - inventory_hostname == __celery_app.builder
-    - not celery_app_image
-
-- name: Check that a new host gets the release of the other hosts
-  ansible.builtin.fail:
-    msg: |-
-      {{ inventory_hostname }} cannot get the release {{ __kept.id }} of {{ celery_app_name }}, which runs on {{ __kept.hosts }}.
-      {% if __kept.commit is search('-dirty') %}
-      It was built with uncommitted changes, and the source has changed since.
-      {% elif __kept.commit %}
-      Its commit {{ __kept.commit }} now gives another release, because the build settings or the version of Celery Platform have changed.
-      {% else %}
-      It was not built from a Git commit, and the source, the build settings or the version of Celery Platform have changed since.
-      {% endif %}
-      Nothing was changed. Add --limit '!{{ inventory_hostname }}', or deploy without --keep-release. That installs celery_app_source on
-      all hosts, so check that it names the code that they should run, especially after a rollback.
-  vars:
-    __kept: "{{ __celery_app.fleet_releases[0] }}"
-  when: __celery_app.joins and __celery_app.fleet_releases and not __celery_app.is_fleet_release
+    - __celery_app.has_archive
 
 - name: Check that all requirements are pinned
   ansible.builtin.assert:
@@ -74,7 +64,7 @@
     quiet: true
   when:
     - inventory_hostname == __celery_app.builder
-    - not celery_app_image
+    - __celery_app.has_archive
 
 - name: Check the Python version that the application requires
   celery_platform.stack.check_python:
@@ -91,5 +81,5 @@
       or (not __celery_app.in_image and '/usr/bin/cc' in __probe.paths | default([])) }}"
     deployed: "{{ celery_app_home ~ '/releases' in __probe.paths | default([]) }}"
   when:
-    - not celery_app_image
+    - __celery_app.has_archive
     - __celery_app.in_image or not check_settings_without_hosts | default(false)

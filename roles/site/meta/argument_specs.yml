@@ -44,7 +44,7 @@ argument_specs:
       site_keep_release:
         description: >-
           Whether hosts keep the release that they run (C(celery-stack deploy --keep-release)). Settings are deployed, and
-          no deploy command runs. C(celery_app_source) is only read for a new host, which gets the release of the other hosts.
+          no deploy command runs. A new host copies the release of the other hosts.
         type: bool
         default: false
       site_abandon_data:

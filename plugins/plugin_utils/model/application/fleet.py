@@ -7,8 +7,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from ....module_utils.host.systemd_units import DRAINED
-from ....module_utils.releases.release_history import release_id
+from ....module_utils.releases.release_history import KEPT_ARCHIVE, release_id
 from ...queues import queue_list
+from ..inputs import UndefinedError
 from ..section import Section, derived
 from ..topology import is_placed_once, runs_companion
 
@@ -43,6 +44,22 @@ class Fleet(Section):
             found.append({"id": release, "commit": next(commits, ""), "hosts": ", ".join(hosts)})
         return found
 
+    @derived
+    def fleet_release(self) -> dict[str, str]:
+        """The release that a joining host copies: an entry of `fleet_releases`, with its `source`, and its `image` or its `archive`.
+
+        `origin` is the host to copy from; empty if no host has kept the release.
+        """
+        if len(self.fleet_releases) != 1:
+            raise UndefinedError(f"The hosts of {self.model.celery_app.name} do not run exactly one release.")
+        release = self.fleet_releases[0]
+        for host in self.model.celery_app.hosts:
+            found = self.model.celery_app.running_on(host)
+            if self._release_of(host) == release["id"] and (found.get("image") or found.get("has_archive")):
+                archive = f"{found['release']}/{KEPT_ARCHIVE}"
+                return release | {"origin": host, "source": found["source"], "image": found["image"], "archive": archive}
+        return release | {"origin": "", "source": "", "image": "", "archive": ""}
+
     def _joins(self, host: str) -> bool:
         settings = self.settings
         # Operations such as `rotate` set __site_reconfigures, because they must install no release.
@@ -54,7 +71,7 @@ class Fleet(Section):
 
     @derived
     def joins(self) -> bool:
-        """Whether a deploy with --keep-release builds the fleet's release here, because this host is new, or is drained and lacks it."""
+        """Whether a deploy with --keep-release copies the fleet's release here, because this host is new, or is drained and lacks it."""
         return self._joins(self.settings.host)
 
     @derived
@@ -70,11 +87,18 @@ class Fleet(Section):
 
     @derived
     def builder(self) -> str:
-        """The host that packs the release on the controller."""
+        """The host that packs the release on the controller, or copies it there."""
         application = self.model.celery_app
         if not self.settings.switch("site_keep_release"):
             return application.first_host
         return next((host for host in application.hosts if host in self.settings.play_hosts and self._joins(host)), "")
+
+    @derived
+    def machine_fleets(self) -> dict[str, list[str]]:
+        """The worker and beat hosts of each application on this machine."""
+        site = self.model.site
+        fleets = site.inventory.sorted_by_application(site.inventory.members(("celery_worker", "celery_beat")))
+        return {name: hosts for name, hosts in fleets.items() if not set(hosts).isdisjoint(site.machine_names)}
 
     @derived
     def duties(self) -> dict[str, Any]:

@@ -7,7 +7,6 @@ import re
 from dataclasses import dataclass
 from typing import Any
 
-from ....module_utils.releases.release_history import release_id
 from ...application.sources import Source, application_source
 from ..inputs import UndefinedError, unique
 from ..section import Section, derived
@@ -103,9 +102,34 @@ class Release(Section):
         return f"{self.packed['id']}-{self.python_directory.rpartition('/')[2] or suffix}"
 
     @derived
-    def is_fleet_release(self) -> bool:
-        """Whether the release that this run builds is the release that the other hosts run."""
-        return [release_id(self.release)] == [release["id"] for release in self.model.celery_app.fleet.fleet_releases]
+    def copied_archive(self) -> str:
+        """The controller's copy of the running release's archive or image."""
+        deployment = self.settings.text("__site_deployment", "id", default="")
+        return f"{self.settings.text('celery_app_build_directory')}/copies/{self.model.celery_app.name}-{deployment}.archive"
+
+    @derived
+    def release_source(self) -> str:
+        """The source that the history records for the release of this run."""
+        application = self.model.celery_app
+        if application.fleet.joins:
+            return application.fleet.fleet_release["source"]
+        return self.settings.text("celery_app_image") or self.source_shown
+
+    @derived
+    def has_archive(self) -> bool:
+        """Whether this run packs or copies an archive, rather than using a finished image."""
+        application = self.model.celery_app
+        if application.fleet.joins:
+            return not application.in_container
+        return not self.settings.text("celery_app_image")
+
+    @derived
+    def pulls_image(self) -> bool:
+        """Whether the image comes from its registry. A tag may have moved, so a new host pulls only the running release's digest."""
+        application, image = self.model.celery_app, self.settings.text("celery_app_image")
+        if application.fleet.joins:
+            return "@sha256:" in image and image == application.fleet.fleet_release["source"]
+        return bool(image)
 
     @derived
     def release_directory(self) -> str:

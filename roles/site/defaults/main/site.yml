@@ -15,8 +15,8 @@ site_move_hosts: []
 # The ID of the deployment that this inventory describes, if its hosts do not recognise the inventory. It has no effect unless a host in the
 # groups already has this ID.
 site_confirm_deployment: ""
-# Whether hosts keep the release that they run (`celery-stack deploy --keep-release`). Settings are deployed, and no deploy command runs.
-# `celery_app_source` is only read for a new host, which gets the release of the other hosts.
+# Whether hosts keep the release that they run (`celery-stack deploy --keep-release`). Settings are deployed, and no deploy command runs. A
+# new host copies the release of the other hosts.
 site_keep_release: false
 # Applications whose waiting tasks, dead letters and results a run may make unreachable or unreadable (`celery-stack deploy --abandon
 # orders`). The data is not deleted. Set this for one run, not in the inventory.
