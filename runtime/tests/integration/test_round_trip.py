@@ -1,4 +1,4 @@
-"""`round-trip` deletes the results of its pings."""
+"""`round-trip` deletes the results of its pings, and works whatever the application sets."""
 
 from __future__ import annotations
 
@@ -10,7 +10,8 @@ import pytest
 from celery import Celery, signals
 
 from celery_platform._control import ping
-from support.sites import Site
+from support.shop import use_broker
+from support.sites import Site, cli
 
 WORKER = "celery@one"
 
@@ -59,3 +60,39 @@ def test_backend_that_cannot_delete_does_not_fail_the_ping(app: Celery, monkeypa
     monkeypatch.setattr(app.backend, "_forget", unsupported)
     (answer,) = ping.ping_queues(app, ["default"], 10)
     assert answer.seconds is not None
+
+
+SMALLEST_SETTINGS = """
+from celery import Celery
+
+app = Celery("shop")
+app.conf.update(
+    broker_pool_limit=1,
+    worker_enable_remote_control=False,
+    worker_prefetch_multiplier=1,
+    worker_max_tasks_per_child=1,
+    result_expires=1,
+    result_backend_max_retries=0,
+    task_publish_retry_policy={"max_retries": 0},
+    task_time_limit=2,
+    redis_max_connections=1,
+    broker_transport_options={"max_connections": 1},
+)
+"""
+
+
+@pytest.fixture(params=["redis", pytest.param("rabbitmq", marks=pytest.mark.slow)])
+def _broker(request, site, redis_url):
+    use_broker(request, site, redis_url)
+
+
+@pytest.mark.usefixtures("_broker")
+def test_commands_work_with_the_smallest_settings(site, redis_url):
+    site.write(SMALLEST_SETTINGS)
+    site.set(result_backend=f"{redis_url}/1", queues='["default"]')
+
+    with site.worker(f"--hostname={WORKER}"):
+        assert f"{WORKER}: " in cli(site, "round-trip", f"--worker={WORKER}", timeout=60).stdout
+        assert f"Confirmed by {WORKER}" in cli(site, "pause", "default", timeout=60).stdout
+        cli(site, "resume", "default", timeout=60)
+        cli(site, "queues", timeout=60)

@@ -8,7 +8,7 @@ from celery_platform._brokers import app_routing, connections, message_limits, o
 from celery_platform._brokers.rabbitmq import transport as rabbitmq_transport
 from celery_platform._brokers.redis import failover
 from celery_platform._brokers.redis import transport as redis_transport
-from celery_platform._compat import backports
+from celery_platform._compat import backports, mailbox
 from celery_platform._control import revoke_sending
 from celery_platform._execution import coroutines
 from celery_platform._results import chords, database_chords, redis_backend, redis_chords, reuse
@@ -19,6 +19,9 @@ from celery_platform.settings import Settings
 def install_connections(app: Celery, settings: Settings) -> None:
     """Set up the broker connections of a configured application. Every role needs this."""
     connections.install(app)
+    if app.conf.broker_pool_limit == 1:
+        # Remote control holds the only pooled connection, and would wait for a second one to publish its command.
+        mailbox.change(app, producer_pool=None)
     failover.install(app, settings)
     outages.install(app)
     rabbitmq_transport.install(app, settings)
