@@ -29,4 +29,10 @@ def builders(source: Path) -> list[str] | None:
     build = pyproject(source).get("build-system")
     if build is None and (source / "setup.py").is_file():
         return list(DEFAULT_BUILDERS)
-    return None if build is None else list(build.get("requires", ["setuptools"]))
+    if build is None:
+        return None
+    requirements = list(build.get("requires", ["setuptools"]))
+    # These backends ask for a further package only during an editable build, when a host may have no index.
+    if build.get("build-backend") in ("hatchling.build", "pdm.backend"):
+        requirements.append("editables")
+    return requirements

@@ -20,7 +20,7 @@ from typing import Any
 from packaging.requirements import InvalidRequirement, Requirement
 
 from ..host import safe_paths
-from . import build_sandbox, host_configuration, python_probe
+from . import build_sandbox, host_configuration, project_install, python_probe
 from .build_errors import BuildError, Conflict, HostError, host_cause, index_failure, offered_versions
 from .build_packages import installed_packages
 from .kept_archive import REQUIREMENT_FILES
@@ -37,6 +37,8 @@ PRIVATE = REQUIREMENT_FILES
 TOLD = 15
 #: Of pip: the project that it begins with, by name or by the archive of its source.
 BEGUN = re.compile(r"^(?:Collecting |Processing \S*/)([A-Za-z0-9][\w.-]*?)(?=[=<>~!\[; ]|-\d|$)", re.MULTILINE)
+#: The errors of pip and uv for a build backend that predates PEP 660.
+NO_EDITABLE_SUPPORT = re.compile(r"(missing the|no attribute) 'build_editable'|cannot be installed in editable mode")
 #: Of pip: a local location that it could not find.
 IGNORED_LOCATION = re.compile(r"Location '(?:file://)?(/[^']*)' is ignored")
 #: Beside what pip's variables say of indexes, of which it takes the newest version that any has, as pip does.
@@ -143,6 +145,9 @@ class Release:
         (self.path / "tmp").mkdir()
         self.environment["TMPDIR"] = str(self.path / "tmp")
         if self.sandbox:
+            if manifest["install"]:
+                # An editable installation writes its generated files into the source.
+                self.sandbox.folders.append(self.path / "app")
             for name in (*PRIVATE, "netrc"):
                 if (self.path / name).exists():
                     shutil.chown(self.path / name, group=build_sandbox.USER)
@@ -172,6 +177,7 @@ class Release:
         self.create_environment()
         self.check_extra_indexes()
         self.install()
+        self.check_dependencies()
         if install_source:
             self.install_source()
 
@@ -180,9 +186,11 @@ class Release:
         self.run([self.python, "-m", "venv", *(["--without-pip"] if self.uv else []), "venv"])
 
     def install_source(self) -> None:
-        """Install the application's source directory as a package. Raises BuildError on failure."""
+        """Install the application's source directory as a package, in place if it can be. Raises BuildError on failure."""
+        self.environment = project_install.version_variables(self.path / "app") | self.environment
         try:
-            self.pip("install", "--no-deps", "-r", "indexes.txt", SOURCE)
+            if not (project_install.can_run_in_place(self.path / "app") and self.install_in_place()):
+                self.pip("install", "--no-deps", "-r", "indexes.txt", SOURCE)
         except HostError:
             raise
         except BuildError as error:
@@ -191,6 +199,24 @@ class Release:
                 "without installing)"
             )
             raise BuildError(f"{told}: {error}") from error
+
+    def install_in_place(self) -> bool:
+        """Install the source as editable, as uv and Poetry do. Return False if its build backend cannot do that.
+
+        Raises:
+            BuildError: if the installation fails for another reason.
+        """
+        # pip would otherwise run `setup.py develop`, which records no files.
+        self.environment["PIP_USE_PEP517"] = "1"
+        try:
+            self.pip("install", "--no-deps", "-r", "indexes.txt", "--editable", "./app")
+        except BuildError as error:
+            if NO_EDITABLE_SUPPORT.search(str(error)):
+                return False
+            raise
+        finally:
+            del self.environment["PIP_USE_PEP517"]
+        return True
 
     def check_uv_indexes(self, replaces_uv: bool) -> None:
         """Warn if only uv is configured with a private index.
@@ -327,8 +353,8 @@ class Release:
                 f"(runtime/constraints*.txt). pip installed other versions instead of {', '.join(others)}"
             )
 
-    def compare(self) -> None:
-        """Ask whether what is installed fits together, and is what the application pins.
+    def check_dependencies(self) -> None:
+        """Check that the installed packages fit together. The project is installed later, because its pins outrank its metadata.
 
         Raises:
             BuildError: if not.
@@ -341,6 +367,13 @@ class Release:
             raise
         except BuildError as error:
             raise BuildError(f"the installed packages are incompatible (pip check): {error}") from error
+
+    def compare(self) -> None:
+        """Check that the installed versions are those that the application pins.
+
+        Raises:
+            BuildError: if not.
+        """
         python, versions = self.installed()
         found = {project_name(name): version for name, version in versions.items()}
         wrong = []
@@ -503,7 +536,7 @@ class Release:
         if failed or ("subprocess-exited-with-error" in output and stopped):
             # The one that pip began with last, where it does not say which.
             wanted = failed[1] if failed else (BEGUN.findall(output) or [""])[-1]
-            if f"./{wanted}" == SOURCE:
+            if f"./{wanted}" == SOURCE or "build editable" in output or "Obtaining file:" in output:
                 return f"the application's build failed:\n{tail}"
             return (
                 f"a package has no wheel for this host's {python}, and cannot be built from source: {wanted}{self.origin(wanted)}. Choose "

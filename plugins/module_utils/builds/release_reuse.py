@@ -265,6 +265,7 @@ class LinkedRelease(RecordedRelease):
         if self.inputs.local_requirements:
             self.pip("install", "--no-deps", "-r", "indexes.txt", "-r", self.requirements_file(self.inputs.local_requirements))
             self.check_overlap()
+            self.check_dependencies()
         if install_source:
             self.install_source()
 

@@ -128,7 +128,7 @@ def application_packages(release: Path) -> list[Path]:
             is_local = project_name(metadata.stem.partition("-")[0]) in legacy
         else:
             origin = json.loads(PathDistribution(metadata).read_text("direct_url.json") or "{}")
-            directory = "source" if "dir_info" in origin else "wheels"
+            directory = "(source|app)" if "dir_info" in origin else "wheels"
             is_local = re.match(rf"file:.*/{re.escape(release.name)}/{directory}(/|$)", origin.get("url", "")) is not None
         if is_local:
             found.append(metadata)

@@ -10,9 +10,11 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from ..builds.build_system import builders
+from ..builds.project_install import VERSION_FILE
 from ..builds.requirements_file import INDEX_OPTIONS, SOURCE, Line
 from .dependencies import constraints_for
 from .selection import ALWAYS_EXCLUDED, files_of
+from .version import version_file
 
 #: The time of every packed file, in seconds since 1970: 1 January 2000. Wheels are zip files, which refuse times before 1980.
 PACKED_TIME = 946_684_800
@@ -65,7 +67,7 @@ def contents(
     is_project = source.is_dir() and builders(source) is not None
     manifest: dict[str, object] = {
         "python_path": list(python_path),
-        "install": install and not requires_source(lines) and is_project,
+        "install": install and is_project,
         "group": group,
     }
     optional = {
@@ -86,6 +88,8 @@ def _application(source: Path, files: list[Path], state_paths: Iterable[str], st
         return
     if not files:
         yield "app/.keep", b""
+    if version := version_file(source):
+        yield f"app/{VERSION_FILE}", version.encode()
     writable = [source / path for path in state_paths]
     for file in files:
         if not any(file.is_relative_to(path) for path in writable):

@@ -1,0 +1,43 @@
+"""Decides how a project's own package is installed, and gives it the version that its build would read from Git."""
+
+from __future__ import annotations
+
+import re
+from email.parser import HeaderParser
+from pathlib import Path
+
+from .build_system import builders, pyproject
+
+#: Build backends read the version from this file of a source distribution if there is no repository.
+VERSION_FILE = "PKG-INFO"
+#: Other backends read it only from these variables.
+VERSION_VARIABLES = ("PDM_BUILD_SCM_VERSION", "POETRY_DYNAMIC_VERSIONING_BYPASS", "UV_DYNAMIC_VERSIONING_BYPASS")
+VERSIONING_TOOL = re.compile(r"(?i)[-_](scm|vcs)|versioningit|(dynamic|git).versioning|\bpbr\b")
+
+
+def _setup_script(source: Path) -> str:
+    script = source / "setup.py"
+    return script.read_text(errors="replace") if script.is_file() else ""
+
+
+def takes_version_from_git(source: Path) -> bool:
+    """Return whether a project's build asks Git for its version."""
+    pdm_version = pyproject(source).get("tool", {}).get("pdm", {}).get("version", {})
+    declared = " ".join([*(builders(source) or ()), _setup_script(source)])
+    return pdm_version.get("source") == "scm" or bool(VERSIONING_TOOL.search(declared))
+
+
+def version_variables(source: Path) -> dict[str, str]:
+    """Return the variables that give a build the version in VERSION_FILE."""
+    file = source / VERSION_FILE
+    if not file.is_file():
+        return {}
+    return dict.fromkeys(VERSION_VARIABLES, HeaderParser().parsestr(file.read_text(errors="replace")).get("Version", "0"))
+
+
+def can_run_in_place(source: Path) -> bool:
+    """Return whether an editable installation has all that a wheel would have."""
+    document = pyproject(source)
+    # An editable Meson project compiles at each import, and setuptools skips a project's own commands, which may generate files.
+    has_own_commands = "cmdclass" in _setup_script(source) or "cmdclass" in document.get("tool", {}).get("setuptools", {})
+    return not has_own_commands and document.get("build-system", {}).get("build-backend") != "mesonpy"

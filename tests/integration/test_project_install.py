@@ -1,0 +1,56 @@
+"""A project is installed in place, as its team's tools do it, with its entry points and its version from Git."""
+
+import subprocess
+import sys
+
+import pytest
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import installation
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import Answers
+
+from support.build_site import write
+from support.targets import slow_cases
+
+PROJECT = """
+[build-system]
+{build}
+[project]
+name = "shop"
+dynamic = ["version"]
+dependencies = ["celery==5.4.0"]
+[project.entry-points."shop.plugins"]
+billing = "shop.billing"
+{tool}
+"""
+BACKENDS = {
+    "setuptools": {
+        "build": 'requires = ["setuptools", "setuptools-scm"]\nbuild-backend = "setuptools.build_meta"',
+        # A wheel would lack the subpackage.
+        "tool": '[tool.setuptools_scm]\n[tool.setuptools.packages.find]\nwhere = ["src"]\ninclude = ["shop"]',
+    },
+    "hatch": {
+        "build": 'requires = ["hatchling", "hatch-vcs"]\nbuild-backend = "hatchling.build"',
+        "tool": '[tool.hatch.version]\nsource = "vcs"',
+    },
+    "pdm": {"build": 'requires = ["pdm-backend"]\nbuild-backend = "pdm.backend"', "tool": '[tool.pdm.version]\nsource = "scm"'},
+}
+SHOW = "from importlib import metadata as m; print(m.version('shop'), *(e.load().RATE for e in m.entry_points(group='shop.plugins')))"
+
+
+@pytest.mark.parametrize("backend", ["setuptools", *slow_cases("hatch", "pdm")])
+def test_project_is_installed_in_place_with_its_version_from_git(tmp_path, backend):
+    files = {
+        "pyproject.toml": PROJECT.format(**BACKENDS[backend]),
+        "requirements.txt": "celery==5.7.0\n",
+        "src/shop/__init__.py": "",
+        "src/shop/billing/__init__.py": "RATE = 2\n",
+        "src/shop/jobs.py": "from celery import Celery\napp = Celery()\n",
+    }
+    source = write(tmp_path / "shop", files)
+    git = "git init -q && git add . && git -c user.name=test -c user.email=test@localhost commit -qm First && git tag v1.2.3"
+    subprocess.run(["sh", "-c", git], cwd=source, check=True)
+    (tmp_path / "work").mkdir()
+
+    found = installation.install(str(source), tmp_path / "work", Answers(python=f"3.{sys.version_info.minor}", is_lab=True))
+
+    assert (found.failure, found.build_error) == (None, "")
+    assert subprocess.check_output([found.venv / "bin/python", "-I", "-c", SHOW], text=True).split() == ["1.2.3", "2"]
