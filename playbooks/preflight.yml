@@ -17,7 +17,7 @@
     - name: Check for placeholder values and missing secrets
       celery_platform.stack.check_inventory:
       run_once: true
-      when: not check_settings_without_hosts | default(false)
+      when: not check_settings_without_hosts | default(false) or __rehearsal_directory is defined
 
 - name: Check the deployment ID
   import_playbook: stages/deployment_id.yml

@@ -25,6 +25,5 @@
           credentials: "{{ __celery_app.service_credentials }}"
           own_credentials: "{{ celery_app_credentials | list }}"
           options: "{{ __celery_app.check_options }}"
-          install: "{{ celery_app_install | bool }}"
           python_path: "{{ celery_app_python_path }}"
           build_commands: "{{ celery_app_build_commands }}"

@@ -27,6 +27,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_nam
 
 #: A variable of the vault in a template, unless it has a default there.
 REFERENCE = re.compile(r"\b(vault_\w+)\b(?!\s*\|\s*(?:default|d)\b)")
+APPLICATION_VARIABLES = ("celery_app_environment", "celery_app_secret_environment", "vault_env_*")
 
 
 class Place(NamedTuple):
@@ -103,7 +104,11 @@ class ActionModule(ActionBase):
                 for name, value in used_variables(hosts[host]).items()
                 if not any(fnmatch.fnmatch(name, glob) for glob in ignored)
             }
-            problems |= set(self._problems(host, own))
+            # `init` replaces the address itself, and sample addresses keep a lab's application away from real services.
+            exempt = ["ansible_host"] if "__rehearsal_directory" in variables else []
+            if host in variables["groups"].get("lab", ()):
+                exempt += APPLICATION_VARIABLES
+            problems |= set(self._problems(host, own, exempt))
             vaults |= {file for name in own if name.startswith("vault_") and (file := vault_files.file_of(own[name]))}
             missing |= {name for text in texts_in(own) if "{{" in text for name in REFERENCE.findall(text)} - known
         if not self._task.check_mode:
@@ -127,15 +132,16 @@ class ActionModule(ActionBase):
         return result | {"failed": True, "msg": "\n".join(message)}
 
     @staticmethod
-    def _problems(host: str, values: Mapping[str, Any]) -> Iterator[tuple[Place, str]]:
+    def _problems(host: str, values: Mapping[str, Any], exempt: list[str]) -> Iterator[tuple[Place, str]]:
         file = Place(shown(Path(values.get("inventory_file") or "")), 0)
         if "ansible_host" not in values and EXAMPLE.search(host):
             yield file, f"The host {host} is a placeholder. Replace it with your own host."
         for name, value in values.items():
+            may_be_sample = any(fnmatch.fnmatch(name, pattern) for pattern in exempt)
             for text in texts_in(value):
                 place = place_of(text) or (file if name == "ansible_host" else None)
                 # Only the example is shown: the rest may be a secret.
-                if place and (found := EXAMPLE.search(text)):
+                if place and not may_be_sample and (found := EXAMPLE.search(text)):
                     of = f" of {host}" if name == "ansible_host" else ""
                     yield place, f"{name}{of} is a placeholder ({found[0]}). Replace it with your own value."
                 if place and text and name.startswith("vault_") and plain_text_in_git(Path(place.file).resolve()):

@@ -16,13 +16,13 @@ import yaml
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import (
     commands,
     evidence,
-    importing,
     installation,
     inventory,
     native,
     proposal,
 )
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import Answers
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories import importing
 
 from support import REPOSITORY, preflight
 from support.build_site import write
@@ -324,12 +324,12 @@ def test_database_and_redis_are_recognized_without_django(tmp_path, monkeypatch,
 
     found = inspect(tmp_path / "work", {"shop.py": SERVICES}, ["psycopg2"], is_lab=is_lab)
 
-    expected = {"celery_app_check_database": True, "celery_app_cache_url_variables": ["REDIS_URL"], "celery_app_state_folders": ["logs"]}
+    expected = {"celery_app_check_database": True, "celery_app_cache_url_variables": None, "celery_app_state_folders": ["logs"]}
     if is_lab:
         url = f"postgresql://lab:{found.settings['lab_postgresql_password']}@127.0.0.1:5432/lab"
         expected |= {"celery_app_secret_environment": {"DATABASE_URL": url}, "celery_app_environment": {"LIMIT": "1"}}
     assert {name: found.settings.get(name) for name in expected} == expected
-    assert [command.split()[-1] for _, command in found.obstacles] == ([] if is_lab else ["DATABASE_URL", "LIMIT=VALUE"])
+    assert [command.split()[-1] for _, command in found.obstacles] == ["REDIS_URL"] + ([] if is_lab else ["DATABASE_URL", "LIMIT=VALUE"])
     assert preflight_problems(found, tmp_path / "site") == []
 
 
@@ -358,14 +358,14 @@ def test_unnecessary_guess_is_dropped(tmp_path):
     found = inspect(tmp_path, application("int(os.getenv('LIMIT', 2048))", check), is_lab=True)
 
     assert list(found.settings["celery_app_environment"]) == ["REGION"]
-    assert "meant for development: LIMIT." in str(found.unchecked)
 
 
-@pytest.mark.parametrize(("word", "expected"), [("False", {"SHOP_EAGER": "False"}), ("never", None)])
-def test_eager_switch_is_written_only_if_it_works(tmp_path, word, expected):
-    found = inspect(tmp_path, application(f"celery.conf.task_always_eager = os.getenv('SHOP_EAGER') != '{word}'"))
+def test_withheld_database_does_not_hide_the_real_error(tmp_path):
+    lines = "if not os.getenv('DATABASE_URL'): raise ValueError('cannot parse the URL')", "import build_stamp"
+    (obstacle,) = inspect(tmp_path, application(*lines), ["psycopg2"], is_lab=True).obstacles
 
-    assert found.settings.get("celery_app_environment") == expected
+    assert "No module named 'build_stamp'" in obstacle.text
+    assert "celery_app_lock_extras" in obstacle.text
 
 
 def test_failure_is_reported_without_placeholders(tmp_path):
@@ -373,7 +373,7 @@ def test_failure_is_reported_without_placeholders(tmp_path):
     (obstacle,) = inspect(tmp_path, application(*lines), is_lab=True).obstacles
 
     assert obstacle.text.splitlines()[1:3] == ["KeyError: 'EMAIL_URL'", f"shop.py:6: {lines[1]}"]
-    assert re.search("the last one first: EMAIL_URL, SERVER_EMAIL\n.*placeholders for these either: EMAIL_URL", obstacle.text)
+    assert "the last one first: EMAIL_URL, SERVER_EMAIL\n" in obstacle.text
     assert obstacle.command == ""
 
 
@@ -401,7 +401,7 @@ def test_failure_has_its_root_cause_but_no_options_of_libraries(tmp_path):
     (obstacle,) = inspect(tmp_path, files, variables={"PYTHONPATH": str(tmp_path / "packages")}).obstacles
 
     assert obstacle.text.splitlines()[1:3] == ["RuntimeError: invalid", "Root cause: ZeroDivisionError: division by zero"]
-    assert obstacle.text.endswith("the last one first: REGION, SHOP_ZONE")
+    assert "the last one first: REGION, SHOP_ZONE\n" in obstacle.text
 
 
 def test_subprocess_and_handled_import_error_do_not_hide_the_root_cause(tmp_path):
@@ -452,13 +452,6 @@ def test_given_settings_module_is_not_proposed_as_a_guess(tmp_path):
     assert ("celery_app_environment" in found.settings, "a guess" in found.obstacles[0].text) == (False, False)
 
 
-def test_application_that_rejects_the_instrumentation_is_inspected_without_it(tmp_path):
-    found = inspect(tmp_path, application("assert os.environ.__getitem__.__module__ == 'os'"))
-
-    assert (found.obstacles, "such as shop.mail" in str(found.summary)) == ([], True)
-    assert "could not record the variables" in str(found.undecided)
-
-
 def test_given_command_replaces_the_launch_files(tmp_path):
     files = {"web-shop/celery.py": f"import os\nos.environ['REGION']\n{INSTANCE}", "other.py": INSTANCE + TASK}
     files |= {"web-shop/__init__.py": "", "chores.py": "import celery\n@celery.shared_task\ndef tidy(): pass"}
@@ -484,11 +477,10 @@ FRAGMENT = {
 }
 
 
-def test_settings_module_without_the_tasks_is_passed_over(tmp_path):
+def test_settings_module_without_the_tasks_is_doubted_in_favour_of_another(tmp_path):
     found = inspect(tmp_path, FRAGMENT)
 
-    assert (found.settings["celery_app_environment"], found.questions) == ({"DJANGO_SETTINGS_MODULE": "shop.settings"}, [])
-    assert "shop.settings.production was not used: it lacks the tasks" in str(found.undecided)
+    assert [question.choices for question in found.questions] == [["shop.settings", "shop.settings.production"]]
 
 
 def test_settings_module_that_fails_is_neither_written_nor_replaced_with_development(tmp_path):
@@ -498,11 +490,12 @@ def test_settings_module_that_fails_is_neither_written_nor_replaced_with_develop
     assert "shop/settings/production.py:1: 1 / 0" in found.obstacles[0].text
 
 
-def test_cache_variable_is_supplied_although_the_error_does_not_name_it(tmp_path):
+def test_applications_own_redis_is_asked_for_and_never_guessed(tmp_path):
     lines = "import redis", "url, _ = os.getenv('REDIS_URL'), os.getenv('LOG_FILE')", "redis.from_url(url)"
     found = inspect(tmp_path, application(*lines))
 
-    assert (found.obstacles, found.settings["celery_app_cache_url_variables"]) == ([], ["REDIS_URL"])
+    assert [command for _, command in found.obstacles] == ["celery-stack variables set REDIS_URL"]
+    assert "celery_app_cache_url_variables" not in found.settings
 
 
 def test_unset_variables_omit_those_of_libraries_and_other_services(tmp_path):
@@ -510,7 +503,7 @@ def test_unset_variables_omit_those_of_libraries_and_other_services(tmp_path):
     found = inspect(tmp_path, files | {".env.example": "BILLING_ACCOUNT=1\nGRAFANA_USER=admin\n"})
 
     (remark,) = (text for text in (*found.undecided, *found.unchecked) if text.startswith("Environment"))
-    assert remark.endswith(": BILLING_ACCOUNT, REGION.")
+    assert remark.endswith(": BILLING_ACCOUNT.")
 
 
 def test_extension_that_the_labs_debian_lacks_is_an_obstacle(tmp_path):
@@ -557,7 +550,7 @@ def test_everything_that_is_not_carried_over_is_listed(tmp_path):
 
     text = "\n".join(inspect(tmp_path, files, ["psycopg"], variables={"REDIS_PORT": "6379"}).unchecked)
 
-    expected = ["Dockerfile installs libpango-1.0-0 with apt", "compose.yml names RabbitMQ", "computed in shop.py:7", "ENV_TYPE"]
+    expected = ["Dockerfile installs some", "compose.yml names RabbitMQ", "computes `queue=`"]
     assert [part for part in (*expected, "variables set REDIS_HOST=VALUE") if part not in text] == []
 
 
@@ -566,16 +559,15 @@ def test_lab_supplies_nested_variables_and_turns_sentry_off(tmp_path):
         "import redis, sentry_sdk, subprocess",
         # The instrumentation must not break these ways of reading the environment.
         "subprocess.run(['true']), os.environb.get(b'SHOP_REGION')",
-        "os.environ['APP__DATABASE__URL'], redis.from_url(os.getenv('APP__REDIS__URL'))",
+        "os.environ['APP__DATABASE__URL'], redis.from_url(os.getenv('APP__CACHE__URL'))",
         "sentry_sdk.init(dsn=os.environ['SENTRY_DSN'])",
     )
 
     found = inspect(tmp_path, files, ["psycopg2", "pgvector"], is_lab=True)
 
     assert (found.obstacles, "1, such as shop.mail" in str(found.summary)) == ([], True)
-    assert "could not record the variables" not in str(found.undecided)
     assert found.settings["celery_app_environment"] == {"SENTRY_DSN": ""}
-    assert found.settings["celery_app_cache_url_variables"] == ["APP__REDIS__URL"]
+    assert found.settings["celery_app_cache_url_variables"] == ["APP__CACHE__URL"]
     assert list(found.settings["celery_app_secret_environment"]) == ["APP__DATABASE__URL"]
     assert found.settings["lab_postgresql_extensions"] == ["vector"]
 

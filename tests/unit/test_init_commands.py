@@ -71,8 +71,8 @@ def test_variables_go_to_all_services_or_to_their_worker():
     [
         ("export REGION='eu west' && celery worker", {"REGION": "eu west"}, []),
         ("export A=1 B=2; cd app; B=3 celery worker", {"A": "1", "B": "3"}, []),
-        ("""A=1 bash -lc 'export B="x y" && ./wait && celery worker'""", {"A": "1", "B": "x y"}, []),
-        ('Environment="A=1" B=2\nExecStart=/usr/bin/env no_proxy=shop celery worker', {"A": "1", "B": "2", "no_proxy": "shop"}, []),
+        ("""A=1 bash -lc 'export B="x" && ./wait && celery worker'""", {"A": "1", "B": "x"}, []),
+        ("A=1 /usr/bin/env no_proxy=shop docker run --label team=pay image celery worker", {"A": "1", "no_proxy": "shop"}, []),
         ("A=1 sh -c ./migrate && B=2; celery worker", {}, ["A", "B"]),
         (". .env && . venv/bin/activate && echo celery beat; celery worker", {}, [commands.SOURCED]),
     ],
@@ -121,7 +121,7 @@ def test_each_kind_of_command_comes_from_its_option_or_the_first_file(tmp_path):
 
 
 def test_task_runners_command_is_read_without_its_variables(tmp_path):
-    write(tmp_path, {"pyproject.toml": '[tool.poe.tasks]\nworker = "env DEBUG=1 celery -A shop worker -Q mail"'})
+    write(tmp_path, {"Makefile": "worker:\n\t@env DEBUG=1 celery -A shop worker -Q mail"})
 
     (worker,) = evidence.read(tmp_path.rglob("*"), tmp_path).workers
 

@@ -7,44 +7,20 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection i
     database,
     evidence,
     hosts_file,
-    importing,
     manifests,
-    native,
     search,
 )
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import InspectionError
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories import importing
 
 from support.build_site import write
 
 
-@pytest.mark.parametrize(
-    ("dockerfile", "expected"),
-    [
-        ("RUN apt-get update && apt-get install -y libpq5 gettext && rm -rf /var/lib/apt", {"apt": ["libpq5", "gettext"]}),
-        (
-            "RUN apt-get -qq install --no-install-recommends \\\n  # PDF\n  libcairo2=1.18* \\\n  g++ >/dev/null",
-            {"apt": ["libcairo2", "g++"]},
-        ),
-        ("RUN apt install -o Dpkg::Options::=x -t bookworm-backports ffmpeg $EXTRA; pip install rich", {"apt": ["ffmpeg", "$EXTRA"]}),
-        ("RUN --mount=type=cache,target=/var/cache/apt pip install rich\n# RUN apt-get install vim\n", {}),
-        ("RUN apk add --no-cache --virtual .build musl-dev", {"apk": ["musl-dev"]}),
-    ],
-)
-def test_system_packages_are_read_from_a_dockerfile(dockerfile, expected):
-    assert native.installed_by(dockerfile) == expected
-
-
-def test_packages_of_a_development_image_are_ignored(tmp_path):
-    write(tmp_path, {"Dockerfile": "RUN apt-get install file", "Dockerfile.dev": "RUN apt-get install vim"})
-
-    assert evidence.read(tmp_path.rglob("*"), tmp_path).system_packages == {"Dockerfile": {"apt": ["file"]}}
-
-
 @pytest.mark.parametrize("image", ["nginx:1", "debian:13"])
 def test_packages_of_another_servers_image_are_ignored(tmp_path, image):
-    write(tmp_path, {"Dockerfile": "FROM python\nRUN apt-get install file", "web/Dockerfile": f"FROM {image}\nRUN apt-get install curl"})
+    write(tmp_path, {"Dockerfile": "FROM python\nRUN apt-get install file", "App/Dockerfile": f"FROM {image}\nRUN apt-get install curl"})
 
-    assert list(evidence.read(tmp_path.rglob("*"), tmp_path).system_packages) == ["Dockerfile"]
+    assert evidence.read(tmp_path.rglob("*"), tmp_path).image_file == "Dockerfile"
 
 
 @pytest.mark.parametrize(
@@ -63,13 +39,13 @@ def test_database_extensions_are_found(tmp_path, engine, packages, migration, ex
 
 
 @pytest.mark.parametrize("first_line", ["import jobs", "def of_a_newer_python(!): pass"])
-def test_computed_queue_is_located(tmp_path, first_line):
+def test_computed_queue_is_noticed(tmp_path, first_line):
     calls = "add.apply_async(queue='mail')\nadd.apply_async(queue=None)\nadd.s().set(\n    queue=LANE)\n"
     write(tmp_path, {"web.py": f"{first_line}\n{calls}"})
 
     found = search.search([tmp_path / "web.py"], tmp_path)
 
-    assert (found.queues, found.computed_queues) == ({"mail"}, ["web.py:5"])
+    assert (found.queues, found.computes_queues) == ({"mail"}, True)
 
 
 @pytest.mark.parametrize(

@@ -4,13 +4,15 @@ import os
 
 import pytest
 from ansible_collections.celery_platform.stack.celery_stack import init, project
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import env_file, evidence, installation, manifests, proposal
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import evidence, installation, manifests, proposal, workers
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import Answers, InspectionError
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories import env_file
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.variable_files import EditError
 
 from support.build_site import write
 
 LAUNCH_FILES = {
-    "compose.prod.yml": "services:\n  jobs:\n    ports: !reset []\n    command:\n    - celery\n    - -A shop.app worker -Q mail,pdf\n",
+    "compose.prod.yml": "services:\n  jobs:\n    ports: !reset []\n    command: celery -A shop.app worker -Q mail,pdf\n",
     "Procfile": "# old: celery -A old worker\r\nworker: celery -A shop.app worker -Q mail,pdf\r\nflower: celery -A other flower\r\n",
     "compose.yml": "services:\n  jobs:\n    command:\n    - celery\n    - --app=shop.app\n    - worker\n    - -Q\n    - mail,pdf\n",
     "Dockerfile": 'CMD ["celery", "-A", "shop.app", \\\n "worker", "--queues", "mail,pdf"]\n',
@@ -30,6 +32,34 @@ def test_worker_command_is_read(tmp_path, name):
     (worker,) = evidence.read(tmp_path.rglob("*"), tmp_path).workers
 
     assert (worker.origin, worker.application, worker.names("--queues")) == (name, "shop.app", ["mail", "pdf"])
+
+
+@pytest.mark.parametrize(
+    ("files", "expected"),
+    [
+        ({"a.service": "[Unit]\nDescription=The celery worker\n[Service]\nExecStart=celery -A a worker \\\n -c 1\n"}, [{"concurrency": 1}]),
+        ({"a.service": "[Service]\nExecStart=celery -A a multi start w -c 3\nExecStop=celery multi stopwait w\n"}, [{"concurrency": 3}]),
+        (
+            {"celery.conf": 'OPTS="--concurrency=8 --time-limit=7200"', "a.service": "[Service]\nExecStart=celery -A a worker $OPTS"},
+            [{"concurrency": 8, "time_limit": 7200}],
+        ),
+        ({"a.conf": "[program:a]\ncommand=celery -A a worker\n  -c 1 ; each\nnumprocs=8\n"}, [{"concurrency": 8}]),
+        (
+            {"prod.yml": "services:\n  a:\n    deploy: {replicas: 2}\n    command: >\n      celery -A a worker\n      -c 3\n"},
+            [{"concurrency": 6}],
+        ),
+        ({"k8s.yml": "spec: {template: {spec: {containers: [{command: [celery], args: [-A, a, worker, -c, 5]}]}}}"}, [{"concurrency": 5}]),
+        ({"Procfile": "a: celery -A a worker -c 1\nb: celery -A a worker -c 1\n"}, [{"concurrency": 1}] * 2),
+        ({"run.sh": "log Starting celery worker\ncelery worker\nexec uv run celery -A a worker -c 4\n"}, [{"concurrency": 4}]),
+        ({"deploy.yml": "- name: Restart celery worker\n  command: celery -A a worker -c 9\n"}, [{}]),
+    ],
+)
+def test_workers_come_only_from_the_keys_that_hold_commands(tmp_path, files, expected):
+    found = evidence.read(write(tmp_path, files).rglob("*"), tmp_path)
+
+    proposed = workers.propose(found.commands, ["celery"])[0]["celery_worker_list"]
+
+    assert [{name: value for name, value in one.items() if name not in ("name", "queues")} for one in proposed] == expected
 
 
 def manifest(top, files, source="."):
@@ -120,16 +150,16 @@ def test_local_dependency_is_not_taken_from_an_index(tmp_path, monkeypatch, sour
 
 @pytest.mark.parametrize(("encoding", "newline"), [("utf-8", "\n"), ("utf-8-sig", "\r\n"), ("utf-16", "\r\n")])
 def test_env_file_is_read(tmp_path, encoding, newline):
-    (tmp_path / ".env").write_text("export A=Köln # city\nB=\"${A}\n2\"\nC='${A}'\n", encoding, newline=newline)
+    (tmp_path / ".env").write_text("# encoding: latin-1\nBARE\nexport A=Köln # city\nB=\"${A}\n2\"\nC='${A}'\n", encoding, newline=newline)
 
     assert env_file.read(tmp_path / ".env") == {"A": "Köln", "B": "Köln\n2", "C": "${A}"}
 
 
-@pytest.mark.parametrize("line", ["B: hunter2", 'B="hunter2', "B=hunter2${HOME}", "hunter2"])
+@pytest.mark.parametrize("line", ["B: hunter2", 'B="hunter2', "B=hunter2${HOME}"])
 def test_invalid_line_is_named_without_its_value(tmp_path, line):
     (tmp_path / ".env").write_text(f"A=1\n\n{line}\n")
 
-    with pytest.raises(InspectionError, match=r"^Line 3 (?!.*hunter2)"):
+    with pytest.raises(EditError, match=r"^Line 3 (?!.*hunter2)"):
         env_file.read(tmp_path / ".env")
 
 
@@ -238,10 +268,11 @@ def uninstallable(tmp_path, monkeypatch):
     return proposal.propose(installation.install(str(write(tmp_path / "shop", files)), tmp_path / "work"))[0]
 
 
-def test_pin_command_resolves_for_the_hosts_python(uninstallable):
+def test_command_that_fails_in_a_copy_is_not_advised(uninstallable):
     (obstacle,) = uninstallable.obstacles
 
-    assert "--python-version 3.12" in obstacle.command
+    assert obstacle.command == ""
+    assert "In a copy of the source, that failed" in obstacle.text
 
 
 def test_settings_module_that_was_never_loaded_is_not_written(uninstallable):

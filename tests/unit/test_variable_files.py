@@ -11,8 +11,7 @@ from pathlib import Path
 import pytest
 from ansible.parsing.dataloader import DataLoader
 from ansible.template import Templar
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import env_file
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories import application_environment, variable_files
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories import application_environment, env_file, variable_files
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.application_environment import Storage
 
 PLAIN, SECRET = application_environment.PLAIN, application_environment.SECRET
@@ -238,9 +237,7 @@ def test_work_is_linear_in_the_number_of_variables(opened, tmp_path):
             for value in ("added", "replaced", None):
                 variables = opened()
                 for number in range(size):
-                    variables.set(f"V{number}", value, [*Storage][number % 3]) if value else variables.unset(
-                        f"V{number}"
-                    )
+                    variables.set(f"V{number}", value, [*Storage][number % 3]) if value else variables.unset(f"V{number}")
                 variables.save()
         return pstats.Stats(profile).total_calls
 

@@ -13,9 +13,7 @@ from ansible import context
 from ansible.errors import AnsibleError
 from ansible.parsing.vault import EncryptedString
 
-from ..inspection import env_file, importing, lab_beat
-from ..inspection.questions import InspectionError
-from ..inventories import inventory_layout, inventory_sources, vault_files
+from ..inventories import env_file, importing, inventory_layout, inventory_sources, lab_beat, vault_files
 from ..inventories.application_environment import PLAIN, REFERENCE, SECRET, SETTINGS, URL_LISTS, ApplicationEnvironment, Storage
 from ..inventories.variable_files import EditError, replace
 from ..paths import ROLES, shown
@@ -23,7 +21,7 @@ from .inventory import Inventory
 from .route import UnsupportedError
 
 #: The exceptions of this module.
-ERRORS = (AnsibleError, EditError, InspectionError, OSError, UnsupportedError)
+ERRORS = (AnsibleError, EditError, OSError, UnsupportedError)
 
 
 @dataclass(frozen=True)

@@ -1,16 +1,16 @@
-"""Reads the command line of a worker or of beat as Celery does, whether it comes from an option of `init` or from a launch file."""
+"""Reads the command line of a worker or of beat as Celery does."""
 
 from __future__ import annotations
 
 import re
 import shlex
 from collections.abc import Iterator
-from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import groupby, pairwise
 from pathlib import Path
 
-from . import env_file, importing
+from ..inventories import env_file, importing
+from ..inventories.application_environment import Storage
 from .questions import InspectionError
 
 #: Celery's further spellings of its options. For beat, -S is --scheduler.
@@ -26,9 +26,13 @@ SHOWN = re.compile(
     r"-[AcIlnOPQSX]|--(app|autoscale|concurrency|(exclude-)?queues|hostname|include|loglevel|max-(interval|(memory|tasks)-per-child)"
     r"|optimization|pool|prefetch-multiplier|scheduler|(soft-)?time-limit|workdir)"
 )
-PROGRAM = re.compile(r"(.*[=/])?(celery|\$\{?CELERY_BIN\}?)")
-#: A variable, also after a key of systemd or supervisord.
-ASSIGNMENT = re.compile(r"(?:(?:[Ee]nvironment|command|Exec\w+)=)?+([A-Za-z_]\w*)=(.*)", re.DOTALL)
+PROGRAM = re.compile(r"(.*/)?(celery|\$\{?CELERY_BIN\}?)")
+#: The words that may precede Celery in a script's plain command, each with a space after it.
+PLAIN_LAUNCHER = re.compile(
+    r"((then|else|\S+\)|exec|env|nohup|(uv|poetry|pipenv|pdm) run( --\S+)*|\S*python[\d.]* -m|(gosu|su-exec) \S+"
+    r"|newrelic-admin run-program|ddtrace-run|opentelemetry-instrument) )*"
+)
+ASSIGNMENT = re.compile(r"([A-Za-z_]\w*)=(.*)", re.DOTALL)
 MODULE = re.compile(r"[\w-]+(\.[\w-]+)*(:\w+)?")
 SETTINGS = "DJANGO_SETTINGS_MODULE"
 WITHHELD = "..."
@@ -52,6 +56,9 @@ class Command:
     options: dict[str, str] = field(default_factory=dict)
     #: The variables that belong in the vault or to the deployment, or whose values are unknown.
     withheld: list[str] = field(default_factory=list)
+    #: The name of the service in its file, and the number of its instances. A script's commands have no name.
+    service: str = ""
+    copies: int = 1
 
     def __str__(self) -> str:
         """Return the command without its secrets."""
@@ -82,22 +89,22 @@ def given(text: str, kind: str) -> Command:
     return found[0]
 
 
-def read(line: str, origin: str, near: Path) -> Iterator[Command]:
-    """Yield the commands in a line of a shell script or a configuration file."""
+def read(line: str, origin: str, near: Path, *, only_plain: bool = False) -> Iterator[Command]:
+    """Yield Celery's commands in a shell command line. With `only_plain`, Celery must not be an argument of an unknown program."""
     near /= "".join(re.findall(r"\bcd +([\w./-]+)", line)[:1]).strip("/")
-    # Without quotes and brackets, a JSON array looks like a plain command.
-    for text in (line, re.sub(r"""["'\[\]]""", "", re.sub(r"""["'],\s*|,\s+""", " ", line))) if "celery" in line.lower() else ():
-        with suppress(ValueError):
-            parts = [list(words) for _, words in groupby(_words(text), lambda word: bool(re.fullmatch("[;|&<>]+", word)))]
-            found = [
-                _parse([*_inherited(parts[:number]), *words[:index]], words[index + 1 :], Command(origin, near))
-                for number, words in enumerate(parts)
-                for index, word in enumerate(words)
-                if PROGRAM.fullmatch(word) and words[0] != "echo"
-            ]
-            if any(found):
-                yield from filter(None, found)
-                return
+    try:
+        statements = [list(words) for _, words in groupby(_words(line), lambda word: bool(re.fullmatch("[;|&<>]+", word)))]
+    except ValueError:
+        return
+    for number, words in enumerate(statements):
+        for index, word in enumerate(words):
+            before = words[:index]
+            launcher = " ".join(other for other in before if not ASSIGNMENT.fullmatch(other))
+            if not PROGRAM.fullmatch(word) or words[0] == "echo" or (only_plain and not PLAIN_LAUNCHER.fullmatch(f"{launcher} ".lstrip())):
+                continue
+            variables = _inherited(statements[:number]) | _assignments(before)
+            if command := _parse(variables, words[index + 1 :], Command(origin, near)):
+                yield command
 
 
 def _words(text: str) -> Iterator[str]:
@@ -109,25 +116,31 @@ def _words(text: str) -> Iterator[str]:
 
 
 def _assignments(words: list[str]) -> dict[str, str]:
-    # A name in mixed case is a directive of a unit, such as EnvironmentFile.
-    pairs = (match.groups() for match in map(ASSIGNMENT.fullmatch, words) if match)
-    return {name: value if name.isupper() or name.islower() else WITHHELD for name, value in pairs}
+    """Return the variables at the start of a statement, or after `env` or `export`. Other words with = are a program's arguments."""
+    variables, is_expected = {}, True
+    for word in words:
+        if is_expected and (match := ASSIGNMENT.fullmatch(word)):
+            variables[match[1]] = match[2]
+        else:
+            is_expected = Path(word).name in ("env", "export", "sudo", "then", "else")
+    return variables
 
 
-def _inherited(earlier: list[list[str]]) -> Iterator[str]:
-    """Yield the assignments in the earlier commands of a line. Those that may not reach a later command are withheld."""
+def _inherited(earlier: list[list[str]]) -> dict[str, str]:
+    """Return the assignments in the earlier commands of a line. Those that may not reach a later command are withheld."""
     exported: dict[str, str] = {}
     for words in earlier:
         for name, value in _assignments(words).items():
             exported[name] = value if "export" in words else exported.get(name, WITHHELD)
         if words[0] in (".", "source") and not words[-1].endswith("activate"):
             exported[SOURCED] = WITHHELD
-    yield from (f"{name}={value}" for name, value in exported.items())
+    return exported
 
 
-def _parse(before: list[str], rest: list[str], found: Command) -> Command | None:
-    for name, value in _assignments(before).items():
-        is_private = name != SETTINGS and (env_file.is_secret(name, value) or importing.names_server(name, value))
+def _parse(variables: dict[str, str], rest: list[str], found: Command) -> Command | None:
+    for name, value in variables.items():
+        is_secret = name != "CELERY_APP" and env_file.storage_of(name, value) is Storage.SECRET
+        is_private = name != SETTINGS and (is_secret or importing.names_server(name, value))
         # REMAP_SIGTERM would make each deploy interrupt the running tasks.
         if is_private or value == WITHHELD or "$" in value or name == "REMAP_SIGTERM" or env_file.RESERVED.fullmatch(name):
             found.withheld.append(name)
@@ -154,6 +167,8 @@ def _parse(before: list[str], rest: list[str], found: Command) -> Command | None
             found.options[name := word.partition("=")[0] if re.match(r"[\w.]+=|\$", word) else WITHHELD] = ""
             found.words.append(f"{name}={WITHHELD}" if "=" in word and name != WITHHELD else name)
     found.near /= found.options.get("--workdir", "").strip("/")
+    if found.kind == "multi" and {"start", "restart"}.isdisjoint(found.words):
+        return None
     return found if found.kind else None
 
 

@@ -1,4 +1,4 @@
-"""Recognises the variables that configure an application's database, and gives them the values of a lab's."""
+"""Gives the variables that configure an application's database the values of a lab's."""
 
 from __future__ import annotations
 
@@ -7,16 +7,8 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
-ROLES = {
-    "url": "URL|URI|DSN|CONNECTION_STRING",
-    "host": "HOST|HOSTNAME|SERVER",
-    "port": "PORT",
-    "user": "USER|USERNAME",
-    "password": "PASS|PASSWORD|PASSWD|PWD",
-    "name": "NAME|DB|DATABASE|DBNAME",
-    "engine": "ENGINE",
-}
-SUBJECT = r"(?!\w*(REDIS|MONGO|INFLUX|TEST|CELERY))(\w+_)?(DB|DATABASE|POSTGRES|POSTGRESQL|PG|PSQL|MYSQL|SQL|RDS)_?(A?SYNC_)?"
+from ..inventories.database_variables import database_role
+
 POSTGRESQL_DRIVERS = {"psycopg2", "psycopg2-binary", "psycopg", "psycopg-binary", "psycopg-c", "asyncpg", "pg8000"}
 OTHER_DRIVERS = {"mysqlclient", "pymysql", "aiomysql", "asyncmy", "mysql-connector-python", "mariadb", "pyodbc", "oracledb", "pymongo"}
 #: The extensions that Debian packages separately and a lab can install, each with the releases that have it.
@@ -39,12 +31,6 @@ def extensions(engine: str, packages: Collection[str], files: Iterable[Path]) ->
     return sorted(found | {name for name, is_used in implied.items() if is_used})
 
 
-def role(name: str) -> str:
-    """Return the key of ROLES for a database's variable, and an empty string for any other variable."""
-    name = re.sub("_+", "_", name)
-    return next((found for found, ends in ROLES.items() if re.fullmatch(rf"{SUBJECT}({ends})(_A?SYNC)?", name)), "")
-
-
 @dataclass(frozen=True)
 class Database:
     """An application's database, judged by its packages, its imports, and the example values of its variables."""
@@ -61,13 +47,13 @@ class Database:
     def value(self, name: str, password: str, state: str) -> str:
         """Return a variable's value in a lab, or an empty string if there is none. SQLite's file is in the directory `state`."""
         if self.kind == "sqlite":
-            return f"sqlite{'+aiosqlite' * self._is_async(name, 'aiosqlite')}:///{state}/db.sqlite3" if role(name) == "url" else ""
+            return f"sqlite{'+aiosqlite' * self._is_async(name, 'aiosqlite')}:///{state}/db.sqlite3" if database_role(name) == "url" else ""
         values = {"url": f"{self._scheme(name)}://lab:{password}@127.0.0.1:5432/lab", "host": "127.0.0.1", "port": "5432"}
         values |= {"user": "lab", "password": password, "name": "lab", "engine": self._engine(name)}
         # The team's own value shows whether a variable such as DB_SERVER takes a URL, or a port too.
         example = self.examples.get(name, "")
         values["host"] = values["url"] if "://" in example else values["host"] + ":5432" * bool(re.search(r":\d+$", example))
-        return values.get(role(name), "") if self.kind == "postgresql" else ""
+        return values.get(database_role(name), "") if self.kind == "postgresql" else ""
 
     def _is_async(self, name: str, driver: str) -> bool:
         return driver in self.packages and "sqlalchemy.ext.asyncio" in self.imports and not re.search("(?<!A)SYNC", name)

@@ -80,6 +80,13 @@ def settings_modules(candidate: Candidate, findings: Findings, evidence: Evidenc
     return dict(reversed(next(filter(None, tiers), [])))
 
 
+def all_settings_modules(candidate: Candidate, findings: Findings, likely: Sequence[str]) -> list[str]:
+    """Return the likely settings modules, the source's defaults and the modules for production beside them, without development's."""
+    known = [*likely, *(name for name, _ in default_settings(candidate, findings))]
+    siblings = [sibling for name in known for sibling in _siblings(name, candidate.root)]
+    return [name for name in dict.fromkeys([*siblings, *known]) if not DEVELOPMENT.search(name)]
+
+
 def _defaults(candidate: Candidate, findings: Findings) -> list[tuple[str, Path]]:
     # The worker's own default applies even if manage.py has another.
     files = sorted(findings.settings_modules, key=lambda file: (file != candidate.file, file.name != "manage.py"))

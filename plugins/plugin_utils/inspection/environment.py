@@ -19,9 +19,10 @@ from ansible.parsing.dataloader import DataLoader
 from ansible.template import Templar, trust_as_template
 
 from .. import paths
+from ..inventories import env_file, importing
 from ..inventories.application_environment import PLAIN, SECRET, SETTINGS, URL_LISTS, ApplicationEnvironment, Storage
 from ..inventories.variable_files import VariableFile, replace
-from . import env_file, importing, inventory
+from . import inventory
 from .inventory import MAIN
 from .questions import InspectionError, listed
 from .result import Proposal

@@ -9,18 +9,16 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-import yaml
-
-from . import commands, env_file, native
+from ..inventories import env_file
+from ..inventories.variable_files import EditError
+from . import commands, launch_files
 from .commands import Command
-from .questions import InspectionError
+from .launch_files import Service
 from .search import DEVELOPMENT, IGNORED, PRODUCTION
 
-LAUNCH_FILE = re.compile(r"(?i)(procfile|.*dockerfile|containerfile).*|.*\.(ya?ml|service|conf|ini|sh)(\.j2)?|(fly|pyproject)\.toml|[\w-]+")
 SAMPLE_FILE = re.compile(
     r"(?i)(?=(.*[/._-])?(dot)?envs?([/._-]|$))(?!.*\.(py|md|html)$).*(example|sample|template|tm?pl|dist|defaults)(?![a-z])"
 )
-ASSIGNMENT = re.compile(r"""(?m)(?:^ENV +(?=\w+ )(\w+) +|\b([A-Z][A-Z0-9_]+)=)["']?([^\s"']*[^\s"',])""")
 REFERENCE = re.compile(r"\$\{(\w+)(?::?[-=]([^}]*))?\}|\$(\w+)")
 IMAGE = re.compile(r"""(?m)^(?:FROM .*\bpython:?|ARG PYTHON\w*=["']?)(3\.\d+)""")
 #: Other files that name the team's Python.
@@ -30,7 +28,10 @@ IMAGE_FILE = re.compile(r"(?i)(.*dockerfile|containerfile).*")
 #: A Dockerfile for another server, which mentions neither Python nor its tools.
 OTHER_IMAGE = re.compile(r"(?ims)\A(?!.*(python|\bpip|\buv\b|poetry|celery|requirements)).*^FROM ")
 RABBITMQ_IMAGE = re.compile(r"""(?m)^\s*image: *["']?\S*\brabbitmq\b""")
+INSTALLS_PACKAGES = re.compile(r"\b(apt|apt-get|apk|yum|dnf|microdnf)\s.*\b(install|add)\b")
 MAX_BYTES = 256 * 1024
+#: Files for production have the rank 0, and most others 1.
+DEVELOPMENT_RANK = 2
 
 
 @dataclass
@@ -44,8 +45,8 @@ class Evidence:
     samples: dict[str, str] = field(default_factory=dict)
     #: The Python version that the team uses, and the file that names it.
     python: tuple[str, str] | None = None
-    #: For each Dockerfile, the system packages that it installs, by package manager.
-    system_packages: dict[str, dict[str, list[str]]] = field(default_factory=dict)
+    #: The Dockerfile, if it installs system packages.
+    image_file: str = ""
     #: The files that start a RabbitMQ container.
     rabbitmq_files: list[str] = field(default_factory=list)
 
@@ -71,78 +72,65 @@ def read(files: Iterable[Path], source: Path, given: Sequence[Command] = ()) -> 
     paths = [file.relative_to(source) for file in files if file.is_file() and not file.is_symlink() and file.stat().st_size < MAX_BYTES]
     names = sorted((str(path) for path in paths if not {*IGNORED, ".github"} & set(path.parts)), key=lambda name: (_rank(name), name))
     for name in sorted(filter(SAMPLE_FILE.match, map(str, paths)), key=lambda name: (name not in names, _rank(name), name)):
-        with suppress(InspectionError):
-            values = env_file.read(source / name, strict=False)
-            found.samples = values | found.samples
-            _record(found, name, [item for item in values.items() if PRODUCTION.search(item[1])])
-    lines = []
+        with suppress(EditError):
+            found.samples = env_file.read(source / name, strict=False) | found.samples
+    services: list[tuple[str, Service]] = []
     for name in names:
-        is_version = Path(name).name in VERSION_FILES
-        if not is_version and not LAUNCH_FILE.fullmatch(Path(name).name):
-            continue
-        text = (source / name).read_text("utf-8-sig", "replace")
-        if version := re.search(VERSION_FILES.get(Path(name).name) or IMAGE, text):
-            found.python = found.python or (version[1], name)
-        found.rabbitmq_files += [name] if RABBITMQ_IMAGE.search(text) else []
-        if IMAGE_FILE.fullmatch(Path(name).name) and not OTHER_IMAGE.search(text) and (packages := native.installed_by(text)):
-            found.system_packages[name] = packages
-        for part, directory in _compose_services(text) if "compose" in name and name.endswith("ml") else [(text, "")]:
-            plain = re.sub(r"\\\n", " ", re.sub(r"(?m)^\s*[#;].*", "", part))
-            if re.search("(?i)celery|dockerfile|containerfile", name + plain):
-                _record(found, name, [(first or second, value) for first, second, value in ASSIGNMENT.findall(_expanded(plain, {}))])
-                lines += [(name, line, Path(os.path.normpath(Path(name).parent / directory))) for line in plain.splitlines()]
-    # A development image has further tools, so it counts only if there is no other.
-    if any(_rank(name) < 2 for name in names if IMAGE_FILE.fullmatch(Path(name).name)):
-        found.system_packages = {name: packages for name, packages in found.system_packages.items() if _rank(name) < 2}
-    known = found.examples
-    launched = [command for name, line, near in lines for command in commands.read(_expanded(line, known), name, near)]
-    for one in launched:
-        one.options.setdefault("--app", known.get("CELERY_APP", ""))
-        # These variables are for a developer's machine.
-        if _rank(one.origin) == 2:
-            one.variables, one.withheld = {}, [*one.withheld, *one.variables]
+        if Path(name).name in VERSION_FILES or launch_files.reader_of(Path(name).name):
+            text = (source / name).read_text("utf-8-sig", "replace")
+            _note_versions(found, name, text)
+            if re.search("(?i)celery|dockerfile|containerfile", name + text):
+                services += [(name, service) for service in launch_files.read(Path(name).name, text)]
+    for name, service in services:
+        if _rank(name) < DEVELOPMENT_RANK and re.search("(?i)celery|dockerfile|containerfile", f"{name} {service}"):
+            for variable, value in service.variables.items():
+                if not re.search(r"[${%]", text := _expanded(value, {})):
+                    found.variables.setdefault(variable, {}).setdefault(text, name)
+    launched = [command for name, service in services for command in _commands(name, service, found.examples)]
     for is_worker in (True, False):
-        found.commands += [one for one in given if one.is_worker == is_worker] or _best(
-            one for one in launched if one.is_worker == is_worker
-        )
+        own = [one for one in given if one.is_worker == is_worker]
+        found.commands += own or _best(one for one in launched if one.is_worker == is_worker)
     return found
+
+
+def _note_versions(found: Evidence, name: str, text: str) -> None:
+    if version := re.search(VERSION_FILES.get(Path(name).name) or IMAGE, text):
+        found.python = found.python or (version[1], name)
+    if RABBITMQ_IMAGE.search(text):
+        found.rabbitmq_files.append(name)
+    if IMAGE_FILE.fullmatch(Path(name).name) and INSTALLS_PACKAGES.search(text) and not OTHER_IMAGE.search(text):
+        found.image_file = found.image_file or name
+
+
+def _commands(file: str, service: Service, examples: dict[str, str]) -> Iterator[Command]:
+    """Yield a service's commands. A script may do anything, so only its plain commands that name an application count."""
+    near = Path(os.path.normpath(Path(file).parent / service.directory))
+    known = examples | {name: _expanded(value, examples) for name, value in service.variables.items()}
+    for line in service.commands:
+        for command in commands.read(_expanded(line, known), file, near, only_plain=not service.name):
+            command.service, command.copies = service.name, service.copies
+            command.options.setdefault("--app", known.get("CELERY_APP", ""))
+            # These variables are for a developer's machine.
+            if _rank(file) == DEVELOPMENT_RANK:
+                command.variables, command.withheld = {}, [*command.withheld, *command.variables]
+            if service.copies and (service.name or command.application):
+                yield command
 
 
 def _best(launched: Iterable[Command]) -> list[Command]:
     """Return the commands for production. A Procfile and a Compose file often describe the same worker, so the first file counts."""
     ranked, files = sorted(launched, key=lambda one: _rank(one.origin)), dict[object, str]()
-    best = {(one.origin, str(one)): one for one in ranked if _rank(one.origin) == _rank(ranked[0].origin)}.values()
+    best = {(one.origin, one.service, str(one)): one for one in ranked if _rank(one.origin) == _rank(ranked[0].origin)}.values()
     return [one for one in best if files.setdefault((one.application, frozenset(one.names("--queues"))), one.origin) == one.origin]
 
 
 def _rank(name: str) -> int:
-    is_development = DEVELOPMENT.search(name) or re.search("(?i)override|devcontainer|makefile|justfile|pipfile|pyproject|pytest|tox", name)
-    return 0 if PRODUCTION.search(name) else 2 if is_development else 1
-
-
-def _record(found: Evidence, file: str, variables: Iterable[tuple[str, str]]) -> None:
-    for name, value in variables:
-        if _rank(file) < 2 and not re.search(r"[${%]", value):
-            found.variables.setdefault(name, {}).setdefault(value, file)
+    if PRODUCTION.search(name):
+        return 0
+    if DEVELOPMENT.search(name) or re.search("(?i)override|devcontainer|makefile|justfile|pipfile|pytest|tox", name):
+        return DEVELOPMENT_RANK
+    return 1
 
 
 def _expanded(text: str, variables: dict[str, str]) -> str:
     return REFERENCE.sub(lambda match: variables.get(match[1] or match[3]) or match[2] or match[0], text)
-
-
-def _compose_services(text: str) -> Iterator[tuple[str, str]]:
-    """Yield each service's name, command and variables as lines of a script, with its build context."""
-
-    def joined(value: object) -> str:
-        return " ".join(map(str, value)) if isinstance(value, list) else str(value or "")
-
-    try:
-        for name, service in yaml.safe_load(re.sub(r" !(reset|override)\b", "", text))["services"].items():
-            variables, build = service.get("environment"), service.get("build") or ""
-            variables = [f"{key}={value}" for key, value in variables.items() if value] if isinstance(variables, dict) else variables
-            command = f"{joined(service.get('entrypoint'))} {joined(service.get('command'))}"
-            # YAML keeps the line breaks of indented options.
-            script = "\n".join([str(name), re.sub(r"\\?\n\s*(?=-)", " ", command), joined(variables)])
-            yield script, str(build.get("context", "") if isinstance(build, dict) else build)
-    except (yaml.YAMLError, AttributeError, KeyError, TypeError, ValueError):
-        yield text, ""

@@ -6,9 +6,9 @@ import json
 import re
 from pathlib import Path
 
+from ..inventories import lab_beat
 from ..inventories.variable_files import read
 from ..paths import shown
-from . import lab_beat
 from .questions import InspectionError
 
 #: Preflight rejects this address.

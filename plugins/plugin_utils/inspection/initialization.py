@@ -16,9 +16,10 @@ from typing import Any
 from ...module_utils.builds.requirements_file import without_logins
 from ...module_utils.host.text import one_line
 from .. import paths
+from ..inventories import env_file, lab_beat
 from ..inventories.application_environment import Storage
 from ..inventories.variable_files import VariableFile
-from . import broker, commands, env_file, environment, hosts_file, inventory, lab_beat
+from . import broker, commands, environment, hosts_file, inventory
 from .installation import Installation, install
 from .loading import Loaded
 from .proposal import propose
@@ -63,13 +64,6 @@ def inspect(
             raise
     if more:
         return inspect(source, work, replace(answers, **more), earlier, has_cache=has_cache, announce=announce)
-    # Without a named version, the pins may date from before the newest Debian's Python.
-    is_guess = not (answers.python or installation.evidence.python or installation.obstacles or installation.is_package)
-    if loaded.plain.error and is_guess and (oldest := installation.pythons()[0]) != installation.python:
-        older = inspect(source, work, replace(answers, python=oldest), earlier, has_cache=has_cache, announce=announce)
-        if not older[2].plain.error:
-            older[0].undecided.append(f"Python: the application does not install or load on {installation.python}.")
-            return older
     return found, installation, loaded
 
 

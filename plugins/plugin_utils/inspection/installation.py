@@ -22,10 +22,10 @@ from packaging.version import Version
 from ...module_utils.builds import host_configuration, lock_file, pins, wheels
 from ...module_utils.builds.build_errors import BuildError
 from ...module_utils.builds.build_system import builders, pyproject
+from ...module_utils.builds.project_install import VERSION_FILE
 from ...module_utils.builds.python_probe import path_file
 from ...module_utils.builds.required_python import required_python
 from ...module_utils.builds.requirements_file import (
-    SOURCE,
     BadRequirements,
     Line,
     conflicts,
@@ -39,6 +39,7 @@ from ...module_utils.sources import exclusions
 from ...module_utils.sources.dependencies import required
 from ...module_utils.sources.repository import fetch, subdirectory_of
 from ...module_utils.sources.selection import ALWAYS_EXCLUDED, chosen_files
+from ...module_utils.sources.version import version_file
 from ..application.sources import FRAGMENT, application_source, requirements_in
 from . import entry_points, manifests, native, trial_build, upgrades
 from .database import Database
@@ -46,7 +47,7 @@ from .evidence import Evidence
 from .evidence import read as read_evidence
 from .questions import INIT, Answers, InspectionError, Obstacle, Question
 from .search import SEARCHED, Candidate, Findings, search
-from .trial_build import RUNTIME, SYSTEM_PATH
+from .trial_build import RUNTIME, SYSTEM_PATH, first_error
 
 #: The Python of each supported Debian release, oldest first.
 DEBIAN_PYTHONS = {"3.11": "Debian 12", pins.DEFAULT_PYTHON: "Debian 13"}
@@ -55,6 +56,10 @@ DEBIAN_PATCH_LEVELS = {"3.11": 2, pins.DEFAULT_PYTHON: 5}
 OTHER_PYTHONS = ("3.12", "3.14", "3.15")
 DECLARATIONS = ("pyproject.toml", "setup.py")
 SANDBOX_WRITABLE = ("/dev", "/proc/self", "/tmp", "/var/tmp", "/var/lib/celery", "/var/log/celery")  # noqa: S108
+BUILD_SETTINGS = (
+    "If a package is compiled and lacks a library or a program, install Debian's package for that on this machine, and list it in "
+    "celery_app_build_packages. Otherwise check the pins, the Python version (--python) and celery_app_build_environment."
+)
 SSH_USER = re.compile(r"(git\+)?ssh://[\w.-]+@")
 
 
@@ -62,7 +67,7 @@ SSH_USER = re.compile(r"(git\+)?ssh://[\w.-]+@")
 class Installation:
     """An application in a temporary directory."""
 
-    #: Holds the release, and a copy of the source that the application may write to.
+    #: Holds the release, whose copy of the source the application may write to.
     work: Path
     name: str
     #: The value for `celery_app_source`.
@@ -94,8 +99,6 @@ class Installation:
     upgrade: Callable[[str, list[str]], Obstacle] = lambda problem, _: Obstacle(problem)
     #: Why the application's own package cannot be built. It is then loaded from its directory.
     build_error: str = ""
-    #: Whether the probe records the variables that the application reads.
-    watches_environment: bool = True
     #: Shows the operator which step begins.
     announce: Callable[[str], None] = lambda _: None
     #: The paths in the source that any attempt to load it has written to.
@@ -123,7 +126,7 @@ class Installation:
         return [] if candidate.root == self.directory or (self.is_installed_as_package and any(paths)) else [candidate.root]
 
     def set_import_path(self, candidate: Candidate) -> None:
-        """Give the virtual environment the import path of a release, with the copy of the source in place of its own."""
+        """Give the virtual environment the import path of a release."""
         folders = self.answers.inventory.get("celery_app_python_path", self.import_path(candidate))
         for packages in self.venv.glob("lib/*/site-packages"):
             (packages / "application.pth").write_text(path_file(self.directory, [*map(str, folders or ())]))
@@ -131,7 +134,7 @@ class Installation:
     @property
     def directory(self) -> Path:
         """The services' working directory."""
-        return self.work / SOURCE
+        return self.work / "release/app"
 
     @property
     def venv(self) -> Path:
@@ -248,9 +251,9 @@ class Installation:
         try:
             release = trial_build.build(self, lines, locked=locked)
         except BuildError as error:
-            self.failure = Obstacle(f"The dependencies cannot be installed on this machine:\n{error}")
+            self.failure = Obstacle(f"The dependencies cannot be installed on this machine:\n{first_error(str(error))}\n{BUILD_SETTINGS}")
             return
-        self.build_error = release.source_error
+        self.build_error = first_error(release.source_error)
         self.undecided += [f"Build: {warning}" for warning in release.warnings]
 
     def distributions(self) -> list[metadata.Distribution]:
@@ -311,7 +314,7 @@ def _from_index(requirements: list[str], work: Path, answers: Answers, announce:
     python, text = _resolve(requirements, [*DEBIAN_PYTHONS, "3.14"], answers)
     found = Installation(work, first.name, " ".join(requirements), is_package=True, pins=text, requires_python=f">={python}")
     found.answers, found.announce, found.evidence = answers, announce, Evidence([*answers.commands])
-    found.directory.mkdir()
+    found.directory.mkdir(parents=True)
     found.find_python()
     found.build(parse(text, "pins", found.directory), locked=True)
     if found.failure:
@@ -342,7 +345,7 @@ def _dependencies(found: Installation) -> list[str]:
         raise InspectionError(
             f"The dependencies in {found.source} cannot be read without a lock file. Run `poetry lock` or `uv lock` there."
         )
-    if error := found.uv("pip", "install", "--no-deps", "--target=built", SOURCE):
+    if error := found.uv("pip", "install", "--no-deps", "--target=built", str(found.directory)):
         raise InspectionError(f"Cannot build {found.source} to read its dependencies: {error}")
     declared = [line for package in metadata.distributions(path=[str(found.work / "built")]) for line in package.requires or ()]
     return [line for line in declared if not re.search(r";.*\bextra\b", line)]
@@ -381,12 +384,14 @@ def _copy(source: Path, name: str, work: Path, answers: Answers) -> tuple[Instal
         copied(file).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(file, copied(file), follow_symlinks=False)
         found.files += [copied(file)] if file.suffix == ".py" and copied(file).is_file() else []
+    if version := version_file(top):
+        (found.directory / VERSION_FILE).write_text(version)
     found.elsewhere = [one for one in candidates if not one.root.is_relative_to(top)]
     found.candidates = [replace(one, root=copied(one.root), file=copied(one.file)) for one in candidates if one not in found.elsewhere]
     # Producers may be in another project of the repository.
     found.findings.sent |= findings.sent
     found.findings.queues |= findings.queues
-    found.findings.computed_queues = findings.computed_queues
+    found.findings.computes_queues = findings.computes_queues
     if (own := str(answers.inventory.get("celery_app_requirements", ""))) and (top / own).is_file():
         manifest = replace(manifest, file=os.path.relpath(top / own, top))
     return found, manifest
@@ -426,7 +431,7 @@ def _pin(found: Installation, manifest: manifests.Manifest, lines: list[Line]) -
         return parse(found.pins, "pins", found.directory)
     found.requirements_file = own
     if loose := unpinned(lines):
-        found.failure = Obstacle(f"{own} does not pin {loose[0]}.", upgrades.pin_command(manifest, lines, found.advised_python))
+        found.failure = upgrades.pinning(f"{own} does not pin {loose[0]}.", manifest, lines, found.advised_python, found.directory)
     return lines
 
 
@@ -441,7 +446,7 @@ def _from_directory(source: Path, name: str, work: Path, answers: Answers, annou
     relevant = upgrades.applicable(lines, found.python)
 
     def upgrade(problem: str, wanted: list[str]) -> Obstacle:
-        return upgrades.obstacle(problem, manifest, lines, wanted, found.advised_python, RUNTIME)
+        return upgrades.obstacle(problem, manifest, lines, wanted, found.advised_python, found.directory)
 
     found.upgrade = upgrade
     if outdated := [need for need in needs_of(RUNTIME, ()) if conflicts(relevant, [need])]:
@@ -450,13 +455,6 @@ def _from_directory(source: Path, name: str, work: Path, answers: Answers, annou
         return found
     found.build(_pin(found, manifest, lines), locked=Path(manifest.file).name in lock_file.NAMES)
     if found.failure:
-        if unbuilt := re.search(r"(?:build `|Because (?=[^\n]+ has no wheels))([\w.-]+)(?:\{.*?\})?==([\w.]+)", found.failure.text):
-            tools = native.debian_packages([unbuilt[1]]).get("celery_app_build_packages")
-            found.failure = (
-                found.failure._replace(command=f"sudo apt-get install {' '.join(tools)}")
-                if tools
-                else upgrade(found.failure.text, [f"{unbuilt[1]}>{unbuilt[2]}"])
-            )
         return found
     # The drivers' wheels only stand in for the pinned packages.
     found.packages |= {name for package in found.distributions() if not (name := project_name(package.name)).startswith("psycopg")}

@@ -10,8 +10,8 @@ from typing import Any
 
 from ...module_utils.builds.requirements_file import without_logins
 from ...module_utils.host.text import one_line
+from ..inventories import env_file
 from ..inventories.variable_files import dump
-from . import env_file
 from .result import Proposal
 
 MAIN = "group_vars/all/main.yml"

@@ -10,42 +10,36 @@ import os
 import re
 import shutil
 import subprocess
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cache
 from pathlib import Path
 
 from ...module_utils.builds.requirements_file import without_logins
-from ...module_utils.host.load_errors import MISSING_LIBRARY
-from . import database, env_file
+from ..inventories import env_file
+from ..inventories.database_variables import database_role
 from .commands import SETTINGS
-from .entry_points import default_settings, has_own_settings, settings_modules
+from .entry_points import has_own_settings, settings_modules
 from .installation import Installation
-from .search import DEVELOPMENT, PRODUCTION, Candidate
+from .search import Candidate
 from .workers import shared_variables
 
 PROBE = Path(__file__).with_name("probe.py")
 #: Seconds that one attempt to load the application may take.
 TIMEOUT = 180
-MAX_ATTEMPTS = 30
+MAX_VARIABLES = 100
 #: Runs a command without network access, so that the application reaches no database or broker on this machine.
 ISOLATE = ("unshare", "--map-root-user", "--net")
 REDIS_VARIABLE = re.compile(
     r"(?!(USE|ENABLE|DISABLE|NO)_)(\w+_)?(BROKER|CELERY_+BACKEND|RESULT_BACKEND|REDIS|CACHE|\w*AMQP)(_+(URL|URI|DSN|LOCATION))?|REDIS_\w+_URL"
 )
 DIRECTORY_VARIABLE = re.compile(r"(\w+_)?(?P<kind>DATA|MEDIA|STATIC|LOGS?)(_+(DIR|ROOT|PATH))?")
-#: A variable whose value for production is taken from the launch files.
-SELECTOR = re.compile(r"(\w+_)?(ENV|ENVIRONMENT|CONFIG|CONFIGURATION|SETTINGS|MODE|STAGE)")
 SECRET_VARIABLE = re.compile(r"(\w+_)?SECRET(_+KEY)?")
+#: The tests for the variables to which the inventory gives a value.
+SUPPLIED = (database_role, REDIS_VARIABLE.fullmatch, DIRECTORY_VARIABLE.fullmatch, SECRET_VARIABLE.fullmatch)
 CONNECTION_ERROR = re.compile(r"Network is unreachable|Connection refused|name resolution|OperationalError|ConnectionError")
 READ_ONLY = "Read-only file system"
 PASSWORD = "only-for-the-inspection"  # noqa: S105
-#: Tried in turn for a variable whose value the application rejects.
-PLACEHOLDERS = ("1", "1f" * 32, "https://placeholder.invalid", "placeholder@example.com", "[]", "UTC", "INFO")
-#: Tried in turn for a variable that may control debug mode or eager mode.
-OFF = ("0", "false", "False", "")
-#: The names of such variables, by the field of the report that shows the mode. Debug mode often implies eager mode.
-SWITCHES = {"is_debug": re.compile(r"([A-Z]+_+)?DEBUG"), "is_eager": re.compile(r"\w*EAGER\w*")}
 
 
 @dataclass
@@ -61,8 +55,6 @@ class Report:
     unset: list[str] = field(default_factory=list)
     #: Those of them that only a library has read or named.
     library_options: list[str] = field(default_factory=list)
-    #: The variables whose samples or placeholders did not make it load. They have no part in this report.
-    tried: list[str] = field(default_factory=list)
     #: All queues, the default queue first, and those in `task_queues`.
     queues: list[str] = field(default_factory=list)
     declared: list[str] = field(default_factory=list)
@@ -111,8 +103,6 @@ class Loaded:
     #: The variables that select the production configuration, and all variables of the marked report.
     production: dict[str, str] = field(default_factory=dict)
     variables: dict[str, str] = field(default_factory=dict)
-    #: Why the most likely settings module was replaced with the source's default.
-    passed_over: str = ""
 
     @property
     def settings_module(self) -> str:
@@ -155,11 +145,13 @@ def _value(name: str, installation: Installation) -> str:
     sample = installation.answers.stand_ins.get(name) or evidence.samples.get(name) or next(iter(evidence.variables.get(name, ())), "")
     if sample and not SECRET_VARIABLE.fullmatch(name):
         return sample
-    if database.role(name) == "url":
+    if database_role(name) == "url":
         return f"sqlite:///{work / _marker(name)}"
-    if database.role(name) == "engine":
+    if database_role(name) == "engine":
         return "django.db.backends.sqlite3"
-    return "1" if re.search("PORT|TIMEOUT", name) else _marker(name) * 3
+    if env_file.SECRET_NAME.search(name):
+        return _marker(name) * 3
+    return "https://placeholder.invalid" if name.endswith(("_URL", "_URI")) else "1"
 
 
 @cache
@@ -217,7 +209,7 @@ def examine(installation: Installation, candidate: Candidate, variables: Mapping
     own = {root / name for root in roots for name in names}
     include = [module for worker in installation.evidence.workers for module in worker.names("--include")]
     options = {"application": str(candidate), "setup": installation.findings.setup, "include": include, "own": [*map(str, own)]}
-    sandbox = {"writable": installation.writable, "jit": installation.allows_jit, "watch": installation.watches_environment}
+    sandbox = {"writable": installation.writable, "jit": installation.allows_jit}
     error = run(installation, candidate, variables, "python", "-P", PROBE, path, json.dumps(options | sandbox))
     report = Report(**json.loads(path.read_text())) if path.exists() else Report(error=error or "it exited during the import")
     installation.written += report.written
@@ -226,142 +218,65 @@ def examine(installation: Installation, candidate: Candidate, variables: Mapping
     return replace(report, error=error, place=place, gaps=gaps)
 
 
-def _mentioned(error: str, names: Collection[str]) -> list[str]:
-    """Return the variables that an error may mention. SHOP_LOG_LEVEL may also be spelled shop.log-level, logLevel or "log level"."""
-    message = error.partition(": ")[2]
-
-    def is_spelled(words: list[str]) -> bool:
-        pattern = r"[\W_]{0,2}".join(map(re.escape, filter(None, words)))
-        return bool(pattern and re.search(rf"(?i)\b{pattern}\b", message))
-
-    return (
-        [name for name in names if name in re.findall(r"\w+", message)]
-        or [name for name in names if is_spelled(name.split("_"))]
-        or [name for name in names if len(name.partition("_")[2]) > 4 and is_spelled(name.split("_")[1:])]
-    )
-
-
-def _guesses(installation: Installation, report: Report, values: dict[str, str]) -> Iterator[dict[str, str]]:
-    """Yield the variables that may cure an error, the most likely first. Each guess is tried, and none is printed as a cause."""
+def _missing(installation: Installation, report: Report, values: dict[str, str]) -> Iterator[list[str]]:
+    """Yield groups of unset variables that may cause an error: those that it names, then those that the inventory will supply."""
     unset = [name for name in (*report.unset, *installation.answers.stand_ins) if name not in (*values, SETTINGS)]
     unset = [name for name in unset if REDIS_VARIABLE.fullmatch(name) or not env_file.RESERVED.fullmatch(name)]
-    mentioned = _mentioned(report.error, [*unset, *values])
-    quoted = [name for name, value in values.items() if re.search(f"['\"]{re.escape(value)}['\"]", report.error)]
-    quoted += [name for name, value in values.items() if _marker(name) in report.error or (len(value) > 8 and value in report.error)]
-    rejected = [name for name in values if name in (*mentioned, *quoted)]
-    rejected = rejected or [*values][-1:] * report.error.startswith("ValueError")
-    yield {name: _value(name, installation) for name in unset if name in mentioned}
-    for placeholder in PLACEHOLDERS:
-        yield {name: placeholder for name in rejected if values[name] not in PLACEHOLDERS[PLACEHOLDERS.index(placeholder) :]}
-    if MISSING_LIBRARY.search(report.error) or re.match(r"ModuleNotFoundError(?!.*None)", report.error):
-        return
-    unset = [name for name in unset if DIRECTORY_VARIABLE.fullmatch(name) or READ_ONLY not in report.error]
-    # An error such as None.split() names no variable. It usually concerns the last one that was read, or a server that a deploy supplies.
-    sampled = [name for name in unset if name in installation.evidence.samples]
-    for names in (unset[:1], filter(database.role, unset), filter(REDIS_VARIABLE.fullmatch, unset), sampled):
-        yield {name: _value(name, installation) for name in names}
-
-
-def _is_demanded(name: str, error: str) -> bool:
-    """Return whether an error asks for a server, a directory or a key. The inventory supplies these, so a stand-in is no guess."""
-    is_supplied = database.role(name) or REDIS_VARIABLE.fullmatch(name) or DIRECTORY_VARIABLE.fullmatch(name) or name.endswith("SECRET_KEY")
-    return bool(is_supplied) and (name in error or "None" in error)
+    words = re.findall(r"\w+", report.error.partition(": ")[2].upper())
+    # pydantic names a field without the prefix of its variable.
+    yield [name for name in unset if name in words] or [name for name in unset if name.partition("_")[2] in words]
+    if READ_ONLY in report.error:
+        yield list(filter(DIRECTORY_VARIABLE.fullmatch, unset))
+    elif not re.match("(OSError|ImportError|ModuleNotFoundError)", report.error):
+        yield from (list(filter(is_supplied, unset)) for is_supplied in SUPPLIED)
 
 
 def _required(
     installation: Installation, probe: Callable[[dict[str, str]], Report], values: dict[str, str]
 ) -> tuple[dict[str, str], Report]:
-    """Add to the variables until the application loads, and keep only the necessary additions. Return them and their report.
-
-    A placeholder can provoke an error of its own. So if the application never loads, the result is its failure without placeholders.
-    """
-    known, demanded, report = set(values), dict(values), probe(values)
-    for _ in range(MAX_ATTEMPTS):
-        attempts = ((values | guess, probe(values | guess)) for guess in _guesses(installation, report, values) if guess and report.error)
-        if not (progress := next((attempt for attempt in attempts if attempt[1].failure != report.failure), None)):
+    """Add variables as long as that takes the application further. Return the necessary ones, and the report with exactly those."""
+    known, report = set(values), probe(values)
+    while report.error and len(values) < MAX_VARIABLES:
+        for names in filter(None, _missing(installation, report, values)):
+            more = values | {name: _value(name, installation) for name in names}
+            if (attempt := probe(more)).failure != report.failure:
+                values, report = more, attempt
+                break
+        else:
             break
-        demanded |= {name: value for name, value in progress[0].items() if name not in values and _is_demanded(name, report.error)}
-        values, report = progress
-    if tried := [name for name, value in values.items() if report.error and demanded.get(name) != value]:
-        values = {name: value for name, value in values.items() if name not in tried}
+    if report.error:
+        # The inventory gets no placeholder that has not worked, so the error must be the one without them.
+        values = {name: value for name, value in values.items() if name in known or any(is_supplied(name) for is_supplied in SUPPLIED)}
         report = probe(values)
-    # A guess can change the error without being needed, and would then replace the application's default.
+    # An unnecessary variable would replace the application's default.
     for name in [name for name in values if name not in known]:
         without = {other: value for other, value in values.items() if other != name}
         if (attempt := probe(without)).failure == report.failure:
             values, report = without, attempt
-    return values, replace(report, tried=tried)
-
-
-def _turn_off(
-    installation: Installation, probe: Callable[[dict[str, str]], Report], mode: str, required: dict[str, str], report: Report
-) -> tuple[dict[str, str], dict[str, str], Report]:
-    """Return the variable that turns off a mode of SWITCHES, if any does, with the required variables and the report."""
-    for name in filter(SWITCHES[mode].fullmatch, (*report.unset, *required) if getattr(report, mode) else ()):
-        for value in OFF:
-            switch = {name: value}
-            # In production mode, the application may require further variables.
-            values, attempt = _required(installation, lambda values: probe(values | switch), required)  # noqa: B023
-            if not attempt.error and not getattr(attempt, mode):
-                return switch, {other: text for other, text in values.items() if other != name}, attempt
-    return {}, required, report
+    return values, report
 
 
 def load(installation: Installation, candidate: Candidate) -> Loaded:
-    """Load a candidate with its production settings. A failure is in the result."""
-    findings, answers = installation.findings, installation.answers
-    modules = settings_modules(candidate, findings, installation.evidence, answers)
-    loaded = _load(installation, candidate, modules)
-    if not modules or loaded.settings_origin.startswith("--") or _has_tasks(installation, loaded):
-        return loaded
-    # A module named `production` may hold only overrides, which the default module imports.
-    for name, origin in default_settings(candidate, findings)[:1]:
-        if name != loaded.settings_module and not DEVELOPMENT.search(name):
-            other = _load(installation, candidate, {name: origin})
-            if _has_tasks(installation, other) and not other.plain.is_debug:
-                other.passed_over = f"{loaded.settings_module} was not used: {loaded.plain.failure or 'it lacks the tasks'}."
-                return other
-    if not loaded.plain.tasks:
-        loaded.production.pop(SETTINGS, None)
-    return loaded
-
-
-def _has_tasks(installation: Installation, loaded: Loaded) -> bool:
-    """Return whether tasks were registered. Celery's guide for Django puts a sample task beside the instance, which proves nothing."""
-    others = installation.findings.task_modules(loaded.candidate.root, but=loaded.candidate.file)
-    return bool(loaded.plain.tasks) and (not others or not others.isdisjoint(loaded.plain.modules))
-
-
-def _load(installation: Installation, candidate: Candidate, modules: dict[str, str]) -> Loaded:
+    """Load a candidate with its most likely settings module. A failure is in the result."""
     evidence, given = installation.evidence, installation.answers.variables
-    selectors = {name: values for name, values in evidence.variables.items() if SELECTOR.fullmatch(name) and not name.startswith("NODE_")}
-    production = {name: value for name, values in selectors.items() for value in values if PRODUCTION.search(value) and "/" not in value}
-    production |= shared_variables(evidence.commands)
-    production = {name: value for name, value in production.items() if name not in (*given, SETTINGS)}
+    modules = settings_modules(candidate, installation.findings, evidence, installation.answers)
+    production = {name: value for name, value in shared_variables(evidence.commands).items() if name not in (*given, SETTINGS)}
     module = next(iter(modules), "")
     if module and module != given.get(SETTINGS) and not has_own_settings(candidate, installation.findings, module):
         production[SETTINGS] = module
+    # A guessed module is written to the inventory only if it loads tasks.
+    certain = {name: value for name, value in production.items() if name != SETTINGS or modules[module].startswith("--")}
     if installation.failure:
-        return Loaded(candidate, Report(error=installation.failure.text), Report(), settings_modules=modules, production=production)
+        return Loaded(candidate, Report(error=installation.failure.text), Report(), settings_modules=modules, production=certain)
 
     def probe(values: dict[str, str]) -> Report:
         return examine(installation, candidate, values | given | production)
 
     installation.announce(f"Loading {candidate}")
     required, plain = _required(installation, probe, {})
-    if plain.error and installation.watches_environment:
-        installation.watches_environment = False
-        if (unwatched := probe(required)).error:
-            installation.watches_environment = True
-        else:
-            installation.undecided.append(f"Inspection: init could not record the variables that the application reads ({plain.error}).")
-            plain = unwatched
-    for mode in SWITCHES:
-        switch, required, plain = _turn_off(installation, probe, mode, required, plain)
-        production |= switch
     # The database's variables are often optional, and setting one makes the application read the next.
     servers: dict[str, str] = {}
-    while not plain.error and not any(database.role(name) in ("url", "host") for name in given):
+    while not plain.error and not any(database_role(name) in ("url", "host") for name in given):
         names = (*plain.unset, *installation.answers.stand_ins)
         more = {name: _value(name, installation) for name in names if installation.database.value(name, PASSWORD, "")}
         if more.keys() <= servers.keys() or (attempt := _required(installation, probe, required | servers | more))[1].error:
@@ -374,4 +289,4 @@ def _load(installation: Installation, candidate: Candidate, modules: dict[str, s
     if marked.error:
         marked, optional = plain, {}
     variables = required | servers | optional | given | production
-    return Loaded(candidate, plain, marked, [*required], [*required, *optional], modules, production, variables)
+    return Loaded(candidate, plain, marked, [*required], [*required, *optional], modules, production if plain.tasks else certain, variables)

@@ -1,4 +1,4 @@
-"""The system packages that an application needs: those of common Python packages, and those in its Dockerfile."""
+"""The system packages that common Python packages need."""
 
 from __future__ import annotations
 
@@ -20,19 +20,6 @@ DEBIAN_PACKAGES: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
 }
 #: A pin of a PostgreSQL driver that must be compiled, with its marker and hashes.
 COMPILED_DRIVER = re.compile(r"(?im)^(?P<name>psycopg2|psycopg(?=[-_]c|\[c\]))(?P<c>[-_]c|\[c\])?(?P<version>==[\w.]+)(?:.*\\\n)*.*")
-INSTALL = re.compile(r"(?:(?<![\w/])|(?<=bin/))(apt|apk|yum|dnf|microdnf)(?:-get)?\s(?:[^;&|\n]*?\s)?(?:install|add)\s([^;&|>\n]*)")
-OPTION_WITH_VALUE = re.compile(r"(?<!\S)(-[otX]|--(option|target-release|virtual|repository))\s+\S+")
-
-
-def installed_by(dockerfile: str) -> dict[str, list[str]]:
-    """Return the packages that a Dockerfile installs, by package manager. A variable is returned as it is written."""
-    text = re.sub(r"\\[ \t]*\n", " ", re.sub(r"(?m)^[ \t]*#.*\n", "", dockerfile))
-    found: dict[str, list[str]] = {}
-    for manager, arguments in INSTALL.findall(text):
-        words = (re.split("[=/]", word.strip("\"'"))[0] for word in OPTION_WITH_VALUE.sub("", arguments.partition(" #")[0]).split())
-        if names := [word for word in words if re.fullmatch(r"[a-z0-9$][\w.+${}-]+", word)]:
-            found[manager] = list(dict.fromkeys((*found.get(manager, ()), *names)))
-    return found
 
 
 def names_in(requirements: str) -> set[str]:

@@ -206,12 +206,10 @@ def section(subject: str, found: dict[str, Any]) -> Iterator[None]:
         found.setdefault("gaps", []).append(f"{subject} ({type(error).__name__}: {error})")
 
 
-def main(
-    report: str, application: str, setup: str, include: list[str], own: list[str], writable: list[str], jit: bool, watch: bool
-) -> None:
+def main(report: str, application: str, setup: str, include: list[str], own: list[str], writable: list[str], jit: bool) -> None:
     """Load the application and the modules in `include` as a worker does, and write the report.
 
-    `own` has the directories and files of the application's code. `jit` allows compilation at run time, and `watch` records variables.
+    `own` has the directories and files of the application's code. `jit` allows compilation at run time.
     """
     roots = tuple(own)
     unset: list[str] = []
@@ -221,8 +219,7 @@ def main(
     try:
         from celery_platform._bootstrap import discovery
 
-        if watch:
-            watch_environment(roots, unset, is_own)
+        watch_environment(roots, unset, is_own)
         watch_writes(written, writable)
         if not jit:
             deny_executable_memory()

@@ -6,11 +6,12 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from ...module_utils.builds.build_system import pyproject
+from ...module_utils.builds.build_system import builders, pyproject
 from ...module_utils.host import load_errors
 from ...module_utils.host.text import one_line
 from ..inventories.application_environment import PLAIN, escaped
-from . import broker, database, native, variables, verdict, workers
+from ..inventories.database_variables import database_role
+from . import broker, native, variables, verdict, workers
 from .commands import SETTINGS
 from .installation import DEBIAN_PYTHONS, Installation
 from .loading import CONNECTION_ERROR, READ_ONLY, Loaded, examine, run
@@ -20,8 +21,11 @@ from .search import DEVELOPMENT, Findings
 
 #: Names that an application supplies are written to the inventory only if they cannot be mistaken for a template.
 PLAIN_NAME = re.compile(r"[\w.:@/-]+")
-#: The number of characters that a remark quotes from the end of a build's output.
-BUILD_ERROR_LENGTH = 500
+MODULE_SETTINGS = (
+    "If the module belongs to a package, check the pins, celery_app_lock_extras and celery_app_lock_groups. If it is your own, "
+    "check celery_app_python_path and celery_app_include. Django's settings module (--settings) decides which modules are needed."
+).replace("If it is your own, ", "If it is your own, ")
+LOAD_SETTINGS = "The variables (--env-file), Django's settings module (--settings) and the Python version (--python) can matter here."
 
 
 def propose(installation: Installation, *, has_cache: bool = True) -> tuple[Proposal, Loaded]:
@@ -41,6 +45,9 @@ def propose(installation: Installation, *, has_cache: bool = True) -> tuple[Prop
     _source(proposal, installation, findings, loaded)
     _python(proposal, installation)
     proposal.obstacles += installation.obstacles
+    if installation.build_error:
+        problem = "The application's own package cannot be built. Correct that, or put `celery_app_install: false` into main.yml"
+        proposal.obstacles.append(Obstacle(f"{problem}, which leaves out its version and entry points:\n{installation.build_error}"))
     for name, value in loaded.production.items():
         proposal.put(PLAIN, name, escaped(value))
     _queues(proposal, installation, loaded)
@@ -60,7 +67,9 @@ def propose(installation: Installation, *, has_cache: bool = True) -> tuple[Prop
             f"Sandbox: tasks that use {listed(compilers)} may need this line in main.yml: celery_app_sandbox_allow: [jit]"
         )
     proposal.unchecked += [f"Inspection: init could not read {gap}. Review the settings that depend on it." for gap in loaded.marked.gaps]
-    proposal.unchecked[:0] = [*_system_packages(proposal, installation), *broker.remarks(installation, loaded)]
+    proposal.unchecked[:0] = broker.remarks(installation, loaded)
+    if file := installation.evidence.image_file:
+        proposal.unchecked.insert(0, f"System packages: {file} installs some. List those that tasks need in celery_app_packages.")
     proposal.undecided, proposal.unchecked = list(map(one_line, proposal.undecided)), list(map(one_line, proposal.unchecked))
     proposal.summary = [f"{label:<13}{one_line(text)}" for label, text in _summary(proposal, installation, loaded) if text]
     return proposal, loaded
@@ -104,13 +113,7 @@ def _source(proposal: Proposal, installation: Installation, findings: Findings, 
         proposal.unchecked.append(
             f"Build: {listed(compiled)} compiled on this machine. The hosts get a compiler, but may need further celery_app_build_packages."
         )
-    if installation.build_error and not loaded.plain.error:
-        settings["celery_app_install"] = False
-        proposal.unchecked.append(
-            "Build: the application runs from its directory (celery_app_install: false), without its version metadata and entry points, "
-            f"because its own package cannot be built: {installation.build_error[-BUILD_ERROR_LENGTH:]}"
-        )
-    elif not installation.is_installed_as_package and not installation.build_error and "project" in pyproject(installation.directory):
+    if builders(installation.directory) is None and "project" in pyproject(installation.directory):
         settings["celery_app_install"] = False
     settings["celery_app_application"] = str(loaded.candidate)
     if roots := installation.import_path(loaded.candidate):
@@ -135,22 +138,8 @@ def _load_failure(installation: Installation, loaded: Loaded) -> Obstacle:
         return variables.write_refusal(loaded.plain.failure)
     else:
         problem = "The application could not be loaded"
-    if installation.build_error:
-        evidence += f"\nIt was loaded from its directory, because its own package cannot be built:\n{installation.build_error}"
+        evidence += f"\n{MODULE_SETTINGS if error.startswith('ModuleNotFoundError') else LOAD_SETTINGS}"
     return Obstacle(f"{problem}:\n{evidence}\n{installation.left_out}".strip())
-
-
-def _system_packages(proposal: Proposal, installation: Installation) -> Iterator[str]:
-    """Yield remarks on the Dockerfiles' packages. They are not copied, because Debian may lack a name, or start it as a server."""
-    settings = proposal.settings | installation.answers.inventory
-    known = {*(settings.get("celery_app_packages") or ()), *(settings.get("celery_app_build_packages") or ())}
-    for file, managers in installation.evidence.system_packages.items():
-        for manager, names in managers.items():
-            if missing := [name for name in names if name not in known]:
-                yield (
-                    f"System packages: {file} installs {listed(missing, len(missing))} with {manager}. "
-                    "If the application needs any of them, add Debian's package to celery_app_packages."
-                )
 
 
 def _python(proposal: Proposal, installation: Installation) -> None:
@@ -189,11 +178,8 @@ def _queues(proposal: Proposal, installation: Installation, loaded: Loaded) -> N
         proposal.undecided.append("Schedule: django-celery-beat is installed, but its entries run only if you set celery_beat_scheduler.")
     if loaded.marked.has_router:
         proposal.unchecked.append("Queues: a function routes the tasks. Add the queues that it returns to celery_app_queues and a worker.")
-    if places := installation.findings.computed_queues:
-        proposal.unchecked.append(
-            f"Queues: queue= is computed in {listed(places)}. Add its values to celery_app_queues and a worker. "
-            "Sending to any other queue raises QueueNotFound."
-        )
+    if installation.findings.computes_queues:
+        proposal.unchecked.append("Queues: the source computes `queue=`. Its values must be in celery_app_queues, and have a worker.")
 
 
 def _management_command(installation: Installation, loaded: Loaded) -> str:
@@ -211,7 +197,7 @@ def _build_commands(proposal: Proposal, installation: Installation, loaded: Load
         return
     commands = []
     # An optional variable that was set only to learn its purpose will be missing on the hosts.
-    dropped = {name for name in loaded.markers if name not in (*loaded.required, *proposal.variables()) and not database.role(name)}
+    dropped = {name for name in loaded.markers if name not in (*loaded.required, *proposal.variables()) and not database_role(name)}
     deployed = {name: value for name, value in loaded.variables.items() if name not in dropped}
     if dropped and report.static_storage:
         report = examine(installation, loaded.candidate, deployed)

@@ -15,7 +15,7 @@ from .. import paths
 from ..inventories.password_pipes import serve
 from ..syntax.containers import compose_settings
 from .installation import Installation
-from .loading import READ_ONLY, SWITCHES, Loaded, examine, execute, run
+from .loading import READ_ONLY, Loaded, examine, execute, run
 from .questions import INIT, Obstacle, listed
 from .result import Proposal
 from .variables import is_writable, set_command, write_refusal
@@ -70,9 +70,6 @@ def rehearse(
     variables = {name: loaded.variables[name] for name in loaded.required if proposal.obstacles}
     variables |= {name: str(value).replace(proposal.state, str(installation.work / "home")) for name, value in inputs["variables"].items()}
     installation.answers.inventory["celery_app_python_path"] = inputs["python_path"]
-    if inputs["install"] and installation.build_error:
-        problem = "The application's own package cannot be built. Correct that, or put `celery_app_install: false` into main.yml"
-        proposal.obstacles.append(Obstacle(f"{problem}:\n{installation.build_error}"))
     _files(proposal, installation, loaded, variables, inputs["build_commands"])
     variables |= compose_settings(settings)
     options = [option for option in inputs["options"] if option not in ("", "--broker", "--database")]
@@ -112,7 +109,7 @@ def _obstacle(output: str, installation: Installation, loaded: Loaded) -> Obstac
     if "cannot load the beat scheduler" in error:
         return Obstacle(f"{problem}\nAdd its package to the dependencies, or change or remove celery_beat_scheduler in main.yml.")
     refused = dict.fromkeys(re.findall(r"(?m)^([a-z_]+): ", error.partition("as it does on plain Celery.")[2]))
-    if "task_always_eager" in refused and (names := list(filter(SWITCHES["is_eager"].fullmatch, loaded.read))):
+    if "task_always_eager" in refused and (names := [name for name in loaded.read if "EAGER" in name]):
         return Obstacle(f"{problem}\nThe application reads {listed(names)}. Set a value that turns off eager mode.", set_command(names))
     # Accepting these would only hide that no task reaches its worker.
     if refused and not {"task_always_eager", "task_queues"} & {*refused}:

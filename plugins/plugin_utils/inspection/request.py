@@ -8,8 +8,9 @@ from pathlib import Path
 from typing import Any
 
 from .. import paths
+from ..inventories import env_file, importing
 from ..inventories.application_environment import PLAIN, SECRET
-from . import broker, commands, env_file, importing
+from . import broker, commands
 from .environment import Environment
 from .questions import Answers
 from .workers import shared_variables

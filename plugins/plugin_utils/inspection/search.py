@@ -7,7 +7,6 @@ import re
 import warnings
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
-from itertools import accumulate
 from pathlib import Path
 
 #: Directories whose code is not part of the running application.
@@ -59,8 +58,8 @@ class Findings:
     #: The defaults that each file gives DJANGO_SETTINGS_MODULE. Of an f-string, only the constant beginning.
     settings_modules: dict[Path, list[str]] = field(default_factory=dict)
     queues: set[str] = field(default_factory=set)
-    #: The file and line of each `queue=` argument that is not a literal.
-    computed_queues: list[str] = field(default_factory=list)
+    #: Whether a `queue=` argument is not a literal.
+    computes_queues: bool = False
     #: The names in calls of `send_task`, and those of absolute imports.
     sent: set[str] = field(default_factory=set)
     imports: set[str] = field(default_factory=set)
@@ -71,9 +70,9 @@ class Findings:
     #: The modules that inspect workers or revoke tasks.
     remote_control: list[str] = field(default_factory=list)
 
-    def task_modules(self, root: Path, but: Path | None = None) -> set[str]:
+    def task_modules(self, root: Path) -> set[str]:
         """Return the modules below an import root that define tasks."""
-        paths = [file.relative_to(root).with_suffix("") for file in self.task_files if file.is_relative_to(root) and file != but]
+        paths = [file.relative_to(root).with_suffix("") for file in self.task_files if file.is_relative_to(root)]
         return {".".join(path.parts).removesuffix(".__init__") for path in paths}
 
 
@@ -108,7 +107,7 @@ def search(files: Iterable[Path], top: Path) -> Findings:
             found.candidates += [Candidate(module, name, root, file, is_entry=True) for name in _exposed(body)][:1]
         for queue in (queue for statement in body for queue in _queues(statement)):
             if not isinstance(queue, ast.Constant):
-                found.computed_queues.append(f"{file.relative_to(root if root.name == 'site-packages' else top)}:{queue.lineno}")
+                found.computes_queues = True
             elif isinstance(queue.value, str):
                 found.queues.add(queue.value)
         found.sent |= {name for statement in body for name in _sent(statement)}
@@ -168,9 +167,7 @@ def _statements(text: str) -> list[ast.stmt]:
             return ast.parse(text).body
         except (SyntaxError, ValueError):
             parts = re.split(r"(?m)^(?=[A-Za-z_])", text)
-            offsets = accumulate((part.count("\n") for part in parts), initial=0)
-            pieces = zip(parts, offsets, strict=False) if len(parts) > 2 else ()
-            return [ast.increment_lineno(statement, offset) for part, offset in pieces for statement in _statements(part)]
+            return [statement for part in parts for statement in _statements(part)] if len(parts) > 2 else []
 
 
 def _functions(body: Iterable[ast.stmt]) -> Iterator[ast.FunctionDef]:

@@ -25,6 +25,18 @@ if TYPE_CHECKING:
 RUNTIME = paths.ROOT / "runtime"
 #: Builds find only the system's programs. The hosts would lack a compiler that is only on the operator's PATH.
 SYSTEM_PATH = os.pathsep.join((os.defpath, "/usr/local/bin", "/opt/homebrew/bin"))
+#: The most lines of an installer's output that are shown.
+ERROR_LINES = 12
+
+
+def first_error(output: str) -> str:
+    """Return an installer's own error, and the messages of a failed build without its progress and its tracebacks."""
+    lines = [line.strip() for line in output.splitlines() if line.strip() and not re.match(r"\s*(\[std(out|err)]|hint:)", line)]
+    if len(lines) <= ERROR_LINES:
+        return "\n".join(lines)
+    pattern = r"(?i)^\S*(error|exception)\b|\berror:|not found|no such file|cannot find|could not"
+    messages = [line for line in lines[3:] if re.search(pattern, line) and not line.startswith(("raise ", "File "))]
+    return "\n".join([*lines[:3], *dict.fromkeys(messages or lines[-3:])][:ERROR_LINES])
 
 
 class TrialRelease(Release):

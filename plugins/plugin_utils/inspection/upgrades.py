@@ -6,16 +6,19 @@ import os
 import re
 import shlex
 import shutil
+import subprocess
 import sys
+import tempfile
 from collections.abc import Collection
 from pathlib import Path
 
 from packaging.requirements import Requirement
 
 from ...module_utils.builds import pins
-from ...module_utils.builds.requirements_file import BadRequirements, Line, parse
+from ...module_utils.builds.requirements_file import BadRequirements, Line, parse, without_logins
 from .manifests import KEEP_OPTIONS, Manifest
 from .questions import Obstacle
+from .trial_build import RUNTIME, first_error
 
 #: The packages whose pins may have to move with Celery's, in the order in which they are tried.
 RELATED = (
@@ -51,40 +54,56 @@ def applicable(lines: list[Line], python: str) -> list[Line]:
     ]
 
 
-def obstacle(problem: str, manifest: Manifest, lines: list[Line], wanted: list[str], python: str, runtime: Path) -> Obstacle:
+def obstacle(problem: str, manifest: Manifest, lines: list[Line], wanted: list[str], python: str, copy: Path) -> Obstacle:
     """Return a problem with the command that satisfies `wanted`, such as celery>=5.4, or with the reason why there is none."""
     extras = {line.name: line.requirement.extras for line in lines if line.requirement}
     needs = [Requirement(one) for one in wanted]
     for need in needs:
         need.extras = extras.get(need.name, set())
-    tools = {"uv.lock": "uv add --no-sync", "poetry.lock": "poetry add --lock", "Pipfile.lock": "pipenv upgrade"}
-    if tool := (tools | {"pyproject.toml": "uv add --frozen"}).get(manifest.file):
-        return Obstacle(problem, _in_project(manifest, f"{tool} {shlex.join(map(str, needs))}"))
+    tools = {"uv.lock": f"{_uv()} add --no-sync", "poetry.lock": "poetry add --lock", "Pipfile.lock": "pipenv upgrade"}
+    if tool := (tools | {"pyproject.toml": f"{_uv()} add --frozen"}).get(manifest.file):
+        return _tried(problem, f"{tool} {shlex.join(map(str, needs))}", manifest, copy)
     try:
-        new = manifest.file.endswith(".txt") and _new_pins(applicable(lines, python), [need.name for need in needs], python, runtime)
+        new = manifest.file.endswith(".txt") and _new_pins(applicable(lines, python), [need.name for need in needs], python, RUNTIME)
     except BadRequirements as error:
         # The first line repeats all requirements.
         return Obstacle("\n".join([problem, "The upgrade cannot be resolved with the other pins:", *str(error).splitlines()[1:]]))
+    if not new:
+        return Obstacle(problem)
     # pip has no command for this.
-    text = new and f"printf '%s\\n' {shlex.join(new)} | {_compile(manifest, lines, python)} --overrides -"
-    return Obstacle(problem, _in_project(manifest, text) if text else "")
+    return _tried(problem, f"printf '%s\\n' {shlex.join(new)} | {_compile(manifest, lines, python)} --overrides -", manifest, copy)
 
 
-def pin_command(manifest: Manifest, lines: list[Line], python: str) -> str:
-    """Return a shell command that pins all packages of a requirements file, and keeps its indexes and hashes."""
-    return _in_project(manifest, _compile(manifest, lines, python))
+def pinning(problem: str, manifest: Manifest, lines: list[Line], python: str, copy: Path) -> Obstacle:
+    """Return a problem with the command that pins all packages of a requirements file, and keeps its indexes and hashes."""
+    return _tried(problem, _compile(manifest, lines, python), manifest, copy)
+
+
+def _tried(problem: str, command: str, manifest: Manifest, copy: Path) -> Obstacle:
+    """Return a problem with its command if that works in a copy of the source, and with the command's error otherwise."""
+    with tempfile.TemporaryDirectory() as temporary:
+        trial = shutil.copytree(copy, Path(temporary, "source"), symlinks=True)
+        # A file that is a link could lead out of the copy.
+        for link in [path for path in trial.rglob("*") if path.is_symlink() and not path.resolve().is_relative_to(trial)]:
+            link.unlink()
+        directory = trial / manifest.project.relative_to(manifest.directory)
+        done = subprocess.run(command, shell=True, cwd=directory, stdin=subprocess.DEVNULL, capture_output=True, text=True)  # noqa: S602
+    if done.returncode:
+        error = first_error(without_logins(done.stderr))
+        return Obstacle(f"{problem}\nChange this with the project's own tool. In a copy of the source, that failed here:\n{error}")
+    place = os.path.relpath(manifest.project)
+    return Obstacle(problem, command if place == "." else f"(cd {shlex.quote(place)} && {command})")
+
+
+def _uv() -> str:
+    # pipx and `uv tool` do not put the bundled uv on the PATH.
+    return "uv" if shutil.which("uv") else str(Path(sys.executable).with_name("uv"))
 
 
 def _compile(manifest: Manifest, lines: list[Line], python: str) -> str:
     source = Path(manifest.file).with_suffix(".in")
-    # pipx and `uv tool` do not put the bundled uv on the PATH.
-    words = ["uv" if shutil.which("uv") else str(Path(sys.executable).with_name("uv")), "pip", "compile"]
+    words = [_uv(), "pip", "compile"]
     words += ["--quiet", "--no-header", "--no-annotate", "--universal", "--python-version", python]
     words += [str(source) if (manifest.directory / source).is_file() else manifest.file, "-o", manifest.file]
     words += ["--generate-hashes"] * any("--hash" in line.text for line in lines)
     return shlex.join([*words, *KEEP_OPTIONS * any(line.options for line in lines)])
-
-
-def _in_project(manifest: Manifest, text: str) -> str:
-    directory = os.path.relpath(manifest.project)
-    return text if directory == "." else f"(cd {shlex.quote(directory)} && {text})"

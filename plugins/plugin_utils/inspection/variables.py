@@ -7,8 +7,10 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from ...module_utils.host.text import escaped_list
+from ..inventories import env_file, importing
 from ..inventories.application_environment import PLAIN, SECRET, URL_LISTS, escaped
-from . import database, env_file, importing
+from ..inventories.database_variables import database_role
+from . import database
 from .commands import SETTINGS
 from .installation import Installation
 from .loading import DIRECTORY_VARIABLE, REDIS_VARIABLE, SECRET_VARIABLE, Loaded
@@ -18,11 +20,13 @@ from .result import Proposal
 BROKER, CACHE = URL_LISTS
 LOOPBACK = ("localhost", "127.0.0.1")
 REDIS_LIBRARY = re.compile(r"(aio)?redis|django_redis|channels|flask_(caching|limiter|session|socketio)|fastapi_(cache|limiter)|slowapi")
+#: The modules with which an application stores data of its own.
+REDIS_CLIENT = re.compile(r"((aio)?redis|valkey|django_redis|django_rq|rq)\b")
 REDIS_HOST = re.compile(r"(\w+_)?(REDIS|VALKEY)_?(\w+_)?(HOST|HOSTNAME|SERVER|ADDR|ADDRESS)")
 #: Django's paths that the services or the build commands write to.
 WRITTEN_PATHS = ("STATIC_ROOT", "MEDIA_ROOT", "the database")
 #: The number of unset variables that a remark lists.
-LISTED_VARIABLES = 120
+LISTED_VARIABLES = 20
 
 
 def set_command(names: Iterable[str], secrets: Iterable[str] = ()) -> str:
@@ -38,28 +42,34 @@ def propose(proposal: Proposal, installation: Installation, loaded: Loaded, *, h
     """Add the variables to a proposal. `has_cache` is whether the deployment can run a cache instance."""
     read = [name for name in dict.fromkeys((*loaded.read, *installation.findings.variables)) if env_file.NAME.fullmatch(name)]
     unset = [name for name in read if name not in installation.answers.variables]
-    _redis(proposal, installation, loaded, unset, has_cache=has_cache)
+    asked = _redis(proposal, installation, loaded, unset, has_cache=has_cache)
     _directories(proposal, installation, loaded)
     signing = [*loaded.variables_in(loaded.marked.secret_key), *(name for name in unset if re.fullmatch("((FLASK|APP)_)?SECRET_KEY", name))]
     for name in list(filter(SECRET_VARIABLE.fullmatch, signing))[:1]:
         proposal.put(SECRET, name, proposal.secret("secret_key"))
-    asked = _database(proposal, installation, loaded, unset)
+    asked += _database(proposal, installation, loaded, unset)
     _others(proposal, installation, loaded, {*installation.answers.variables, *proposal.variables(), *asked})
 
 
-def _redis(proposal: Proposal, installation: Installation, loaded: Loaded, unset: list[str], *, has_cache: bool) -> None:
+def _redis(proposal: Proposal, installation: Installation, loaded: Loaded, unset: list[str], *, has_cache: bool) -> list[str]:
+    """Assign the variables for Redis URLs, and return those that the operator is asked for."""
     report = loaded.marked
     caches, brokers, backends = map(loaded.variables_in, (" ".join(report.caches), report.broker_url, report.result_backend))
     uses_redis = "redis" in " ".join(report.caches).lower() or any(map(REDIS_LIBRARY.match, installation.findings.imports))
     examples = installation.database.examples
     urls = [name for name in unset if examples.get(name, "").startswith("redis://")]
+    has_client = any(map(REDIS_CLIENT.match, installation.findings.imports))
+    undecided = []
     for name in (name for name in unset if REDIS_VARIABLE.fullmatch(name) or name in urls):
         is_required, is_celerys = name in loaded.required, re.search("BROKER|AMQP|BACKEND", name)
-        # One variable, such as REDIS_URL, may name all three servers. It gets the cache, because the deployment sets the other two anyway.
+        # One variable, such as REDIS_URL, may name all three servers. The deployment sets the broker and the result backend anyway.
         is_redis = is_required or "REDIS" in name or name in urls
         is_own = name in caches or (not is_celerys and is_redis and (uses_redis or name not in brokers + backends))
         if is_own and has_cache and not env_file.RESERVED.fullmatch(name):
-            proposal.add(CACHE, name)
+            if "CACHE" in name or (name in caches and not has_client):
+                proposal.add(CACHE, name)
+            elif has_client or name in loaded.read or not report.is_django:
+                undecided.append(name)
         elif name in brokers or re.search("BROKER|AMQP", name):
             if is_required or (loaded.plain.is_eager and name in brokers):
                 proposal.add(BROKER, name)
@@ -71,8 +81,14 @@ def _redis(proposal: Proposal, installation: Installation, loaded: Loaded, unset
             f"Redis: {listed(names)} gets the URL of a cache instance, which evicts keys when it is full and loses them in a restart. "
             f"For data that must last, give your own server's URL: celery-stack variables set {names[0]}"
         )
+    if undecided:
+        problem = (
+            f"The application may keep its own data in the Redis of {listed(undecided)}. If that data may be evicted or lost in a restart, "
+            f"list the name in {CACHE} in main.yml, as in `{CACHE}: [{undecided[0]}]`. Otherwise give the URL of your own server:"
+        )
+        proposal.obstacles.append(Obstacle(problem, set_command(undecided, undecided)))
     given = installation.answers.variables
-    has_server = names or any(REDIS_HOST.fullmatch(name) or value.startswith("redis") for name, value in given.items())
+    has_server = names or undecided or any(REDIS_HOST.fullmatch(name) or value.startswith("redis") for name, value in given.items())
     if hosts := list(filter(REDIS_HOST.fullmatch, unset)):
         proposal.unchecked.append(
             f"Redis: {listed(hosts)} names no server. Celery does not need it, but other code that connects with it will fail, because the "
@@ -83,15 +99,16 @@ def _redis(proposal: Proposal, installation: Installation, loaded: Loaded, unset
             "Redis: the application uses it outside Celery, but init found no variable for a whole URL, which the deployment's login "
             "requires. List that variable in celery_app_cache_url_variables, or give the application a server of your own."
         )
+    return undecided
 
 
 def _database(proposal: Proposal, installation: Installation, loaded: Loaded, unset: list[str]) -> list[str]:
     """Configure the database, and return the variables that the operator is asked for."""
     found, answers, report = installation.database, installation.answers, loaded.marked
     # Django has read all of them by now. Other applications may connect only in a task.
-    names = [name for name in unset if database.role(name) and (name in loaded.read or not report.is_django)]
-    is_given = any(database.role(name) in ("url", "host") or re.match("postg|mysql", value) for name, value in answers.variables.items())
-    has_url = any(database.role(name) == "url" for name in names)
+    names = [name for name in unset if database_role(name) and (name in loaded.read or not report.is_django)]
+    is_given = any(database_role(name) in ("url", "host") or re.match("postg|mysql", value) for name, value in answers.variables.items())
+    has_url = any(database_role(name) == "url" for name in names)
     if report.database == "sqlite3" and (found.kind != "sqlite" or not has_url):
         proposal.undecided.append("Database: it is SQLite, which works on one host only.")
         return []
@@ -104,7 +121,7 @@ def _database(proposal: Proposal, installation: Installation, loaded: Loaded, un
         return []
     # The application may ignore a variable of --env-file, so that counts only if it has moved the database.
     is_moved = found.kind != "postgresql" or report.database_host in LOOPBACK
-    has_address = any(database.role(name) in ("url", "host") and (is_moved or name not in answers.stand_ins) for name in names)
+    has_address = any(database_role(name) in ("url", "host") and (is_moved or name not in answers.stand_ins) for name in names)
     is_fixed = report.database not in ("", "sqlite3") and not has_address
     if is_fixed and (answers.is_lab or "." not in report.database_host) and (not names or report.database_host not in LOOPBACK):
         problem = f"Django's settings fix the database's address as {report.database_host or 'a local socket'}."
@@ -115,7 +132,7 @@ def _database(proposal: Proposal, installation: Installation, loaded: Loaded, un
         _lab_database(proposal, found, names)
         if found.kind == "postgresql":
             _lab_extensions(proposal, installation, report.database)
-    elif needed := [name for name in names if not has_url or database.role(name) == "url" or name in loaded.required]:
+    elif needed := [name for name in names if not has_url or database_role(name) == "url" or name in loaded.required]:
         problem = "The application needs your database, which the playbooks do not install. Each deploy checks that the hosts can connect."
         proposal.obstacles.append(Obstacle(problem, set_command(needed)))
         return needed
@@ -162,16 +179,12 @@ def _others(proposal: Proposal, installation: Installation, loaded: Loaded, sett
     elif missing:
         problem = f"The application does not start without {listed(missing)}. Set them, or repeat init with --env-file."
         proposal.obstacles.append(Obstacle(problem, set_command(missing)))
-    # Tasks may read further variables. Those that the team's files set are unlikely to belong to a script.
-    documented = installation.findings.variables.keys() & installation.evidence.examples.keys()
-    settled = {*settled, *missing, *proposal.variables()}
-    defaulted = {
-        name for name in (*_unset(installation, loaded), *documented) if name not in settled and not env_file.RESERVED.fullmatch(name)
-    }
-    if defaulted and not loaded.plain.error:
+    read = {*loaded.plain.unset, *installation.findings.variables} - {*settled, *missing, *proposal.variables(), SETTINGS}
+    lacking = [name for name in read & installation.evidence.examples.keys() if not env_file.RESERVED.fullmatch(name)]
+    if lacking and not loaded.plain.error:
         proposal.unchecked.append(
-            "Environment: these variables are read but not set, so their defaults apply, which may be meant for development: "
-            f"{listed(defaulted, LISTED_VARIABLES)}."
+            "Environment: your launch files or samples set these variables, but the inventory does not, so their defaults apply: "
+            f"{listed(lacking, LISTED_VARIABLES)}."
         )
 
 
@@ -181,7 +194,6 @@ def failure_evidence(installation: Installation, loaded: Loaded) -> str:
     lines = {
         "Unset variables that it read, the last one first": escaped_list(unset, LISTED_VARIABLES),
         "It was loaded with stand-ins for": listed(loaded.required),
-        "It does not load with samples or placeholders for these either": listed(loaded.plain.tried, LISTED_VARIABLES),
         "Variables of --env-file that were not imported": listed(installation.answers.env_file.keys() - loaded.variables.keys()),
         "Variables from the command and the source": listed(f"{name}={value}" for name, value in loaded.production.items()),
     }

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from .entry_points import all_settings_modules
 from .installation import Installation
-from .loading import SWITCHES, Loaded, load
+from .loading import Loaded, load
 from .questions import InspectionError, Question, listed
 from .search import DEVELOPMENT, SEARCHED
 
@@ -26,20 +27,27 @@ def choose(installation: Installation) -> tuple[Loaded, list[Question]]:
     names = [str(one) for one in (best.candidate, *installation.candidates, *installation.elsewhere)]
     questions = [Question("application", problem, list(dict.fromkeys(names))) for problem in _doubts(installation, best, attempts)]
     modules = list(best.settings_modules)
-    if best.passed_over:
-        installation.undecided.append(f"Settings: {best.passed_over}")
-    if modules and not (best.plain.error or best.plain.tasks):
-        questions.insert(0, Question("settings", f"{best.candidate} has no tasks with the settings {modules[0]}.", modules))
+    # A doubted module comes last, because the printed command takes the first choice.
+    others = [name for name in all_settings_modules(best.candidate, installation.findings, modules) if name != best.settings_module]
+    choices = [*others, *modules[:1]]
+    if modules and not best.plain.error and _lacks_tasks(installation, best):
+        questions.insert(0, Question("settings", f"{best.candidate} lacks its tasks with the settings {modules[0]}.", choices))
     if len(modules) > 1:
         questions.append(Question("settings", "Several settings modules could be the one for production.", modules))
     if best.plain.is_debug:
-        names_read = listed(filter(SWITCHES["is_debug"].fullmatch, best.read))
+        names_read = listed(name for name in best.read if name.endswith("DEBUG"))
         cause = f"Turn it off with {names_read}" if names_read else "If a variable controls it, set that"
         problem = f"DEBUG is on in {best.settings_module or best.candidate}. {cause} in --env-file."
-        questions.append(Question("settings", problem, modules) if modules else Question("application", problem, names[:1]))
+        questions.append(Question("settings", problem, choices) if modules else Question("application", problem, names[:1]))
     elif DEVELOPMENT.search(best.settings_module):
-        questions.append(Question("settings", f"{best.settings_module} does not look like settings for production.", modules))
+        questions.append(Question("settings", f"{best.settings_module} does not look like settings for production.", choices))
     return best, questions
+
+
+def _lacks_tasks(installation: Installation, loaded: Loaded) -> bool:
+    """Return whether no task module was imported. Celery's guide for Django puts a sample task beside the instance."""
+    modules = installation.findings.task_modules(loaded.candidate.root) - {loaded.candidate.module, f"{loaded.candidate.module}.celery"}
+    return not loaded.plain.tasks or (bool(modules) and modules.isdisjoint(loaded.plain.modules))
 
 
 def _doubts(installation: Installation, best: Loaded, attempts: list[Loaded]) -> Iterator[str]:
@@ -59,14 +67,6 @@ def _doubts(installation: Installation, best: Loaded, attempts: list[Loaded]) ->
         if similar := [name for name in report.tasks if _has_other_prefix(name, sent)]:
             yield f"The application sends {sent}, but the workers would name that task {similar[0]}."
             return
-    if is_guess:
-        modules = {module for name, module in report.tasks.items() if name.startswith(f"{module}.")}
-        root = best.candidate.root
-        for module in sorted(modules - installation.findings.imports):
-            path = f"{root}/{module}".replace("/", ".")
-            if others := [name for name in installation.findings.imports if "." in name and path.endswith(f".{name}")]:
-                yield f"The application imports {listed(others)}, but the workers would name its tasks after {module}."
-                return
 
 
 def _has_other_prefix(first: str, second: str) -> bool:

@@ -71,10 +71,15 @@ def propose(commands: Sequence[Command], queues: list[str], declared: Sequence[s
         variables = {name: escaped(value) for name, value in command.variables.items() if shared.get(name) != value}
         if command.is_worker:
             own = [name for name in command.names("--queues") if name in queues] or rest
-            worker = {"queues": [name for name in own if name not in command.names("--exclude-queues")]}
+            worker: dict[str, Any] = {"queues": [name for name in own if name not in command.names("--exclude-queues")]}
             worker |= _worker(take, "--pool" in left) | ({"environment": variables} if variables else {})
+            if "concurrency" in worker and worker.get("pool") != "solo":
+                worker |= {name: worker[name] * command.copies for name in ("concurrency", "concurrency_max") if name in worker}
+            elif command.copies > 1:
+                remarks.append(f"Workers: {command.origin} runs {command.copies} copies (numprocs or replicas) of `{command}`, not one.")
             # A script may have the same command in several branches.
-            workers += [worker] if worker["queues"] and (worker not in workers or command.origin == "--worker") else []
+            if worker["queues"] and (worker not in workers or command.service or command.origin == "--worker"):
+                workers.append(worker)
         if command.kind == "multi":
             remarks.append(f"Workers: all nodes of `{command}` became one worker. To keep them, give each node its own --worker.")
         options = ["a stray argument" if name == WITHHELD else name for name in left]

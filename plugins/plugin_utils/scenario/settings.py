@@ -11,8 +11,9 @@ from typing import Any
 from .. import paths
 from ..application.sources import application_source
 from ..inspection import database
-from ..inspection.importing import PLACEHOLDER
 from ..inventories.application_environment import PLAIN, SECRET, URL_LISTS
+from ..inventories.database_variables import database_role
+from ..inventories.importing import PLACEHOLDER
 from ..inventories.inventory_sources import text_of
 from ..inventories.yaml_values import Encrypted
 from ..variable_names import PREFIX, all_options, has_alias
@@ -187,7 +188,7 @@ class Conversion:
     def _connect(self, found: dict[str, Any], original: Mapping[str, Any], packages: set[str]) -> None:
         """Point the application's variables for its database, cache and broker to the lab's servers."""
         texts = {name: "" if isinstance(value, Encrypted) else str(value) for _, name, value in _entries(original)}
-        roles = {name: database.role(name) or "url" * text.startswith("postgres") * ("://" in text) for name, text in texts.items()}
+        roles = {name: database_role(name) or "url" * text.startswith("postgres") * ("://" in text) for name, text in texts.items()}
         has_server = any(role in ("url", "host") and not texts[name].startswith("sqlite") for name, role in roles.items())
         # Without readable pins, the most likely database is assumed.
         lab = database.Database(packages, (), texts)
@@ -200,7 +201,7 @@ class Conversion:
                 self.databases.setdefault(lab.kind, set()).add(name)
                 if lab.kind == "postgresql":
                     # A URL under any other name gets the value of this one.
-                    value = lab.value(name if database.role(name) else "DATABASE_URL", password, "")
+                    value = lab.value(name if database_role(name) else "DATABASE_URL", password, "")
                     self._unset(found, name, [setting])
                     is_secret = password in value and setting == PLAIN
                     found.setdefault(SECRET if is_secret else setting, {})[name] = value.replace("127.0.0.1", self.database_host)

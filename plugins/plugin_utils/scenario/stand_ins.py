@@ -9,8 +9,8 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from ..inspection.env_file import ORDINARY_VALUE
-from ..inspection.importing import PLACEHOLDER, SERVER_HOST, stand_in
+from ..inventories.env_file import ORDINARY_VALUE
+from ..inventories.importing import PLACEHOLDER, SERVER_HOST, stand_in
 
 URL_NAME = re.compile(r"(?i)(.*_)?(url|uri|dsn|webhook|endpoint|proxy)s?")
 HOST_NAME = re.compile(rf"(?i)(.*_|pg)?(host|hostname)s?|{SERVER_HOST.pattern}")

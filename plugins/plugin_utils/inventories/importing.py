@@ -7,13 +7,16 @@ from contextlib import suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from . import database, env_file
-from .questions import listed
+from ...module_utils.host.text import escaped_list
+from . import env_file
+from .database_variables import database_role
 
 SERVER_URL = re.compile(
     r"(?i)(postg|psql|pgsql|mysql|maria|mssql|oracle|mongo|cockroach|clickhouse|redis|valkey|amqp)[\w+]*://|.*\bdbname="
 )
 SERVER_HOST = re.compile(r"(\w+_)?(DB|DATABASE|POSTGRES|MYSQL|MONGO(DB)?|REDIS|RABBITMQ)_(\w+_)?(HOST|HOSTNAME|SERVER)(_\w+)?")
+#: The most names in a remark.
+LISTED = 16
 #: A lab uses this name in place of a real server's. It never resolves (RFC 6761).
 PLACEHOLDER = "placeholder.invalid"
 ENGINE = re.compile(r"[a-z_][a-z0-9_]*([.+][a-z0-9_]+)*")
@@ -23,7 +26,7 @@ LOCAL_REDIS = re.compile(r"redis://([^/]*@)?(localhost|127\.0\.0\.1|redis)(:6379
 
 def names_server(name: str, value: str) -> bool:
     """Return whether a variable is part of the address or the login of a database, a cache or a broker."""
-    return bool(database.role(name) or SERVER_HOST.fullmatch(name) or SERVER_URL.match(value))
+    return bool(database_role(name) or SERVER_HOST.fullmatch(name) or SERVER_URL.match(value))
 
 
 def stand_in(address: str) -> str:
@@ -47,7 +50,7 @@ def stand_in(address: str) -> str:
 
 def is_address(name: str, value: str) -> bool:
     """Return whether a variable has the host or the URL of a database, a cache or a broker."""
-    return bool(SERVER_URL.match(value) and "://" in value) or bool(SERVER_HOST.fullmatch(name) or database.role(name) == "host")
+    return bool(SERVER_URL.match(value) and "://" in value) or bool(SERVER_HOST.fullmatch(name) or database_role(name) == "host")
 
 
 def stand_ins(variables: dict[str, str]) -> dict[str, str]:
@@ -58,7 +61,7 @@ def stand_ins(variables: dict[str, str]) -> dict[str, str]:
             continue
         if is_address(name, value):
             found[name] = stand_in(value)
-        elif database.role(name) == "engine" and ENGINE.fullmatch(value):
+        elif database_role(name) == "engine" and ENGINE.fullmatch(value):
             found[name] = value
         else:
             found[name] = ""
@@ -66,7 +69,7 @@ def stand_ins(variables: dict[str, str]) -> dict[str, str]:
 
 
 def read(path: Path, *, with_servers: bool) -> tuple[dict[str, str], list[str]]:
-    """Return the variables to import, and remarks that name the others. Raises InspectionError."""
+    """Return the variables to import, and remarks that name the others. Raises EditError."""
     remarks: list[str] = []
     variables = env_file.read(path, warn=remarks.append)
     skipped = {
@@ -82,5 +85,5 @@ def read(path: Path, *, with_servers: bool) -> tuple[dict[str, str], list[str]]:
     taken = dict(variables)
     for remark, names in skipped.items():
         if dropped := [name for name in names if taken.pop(name, None) is not None]:
-            remarks.append(remark.format(listed(dropped)))
+            remarks.append(remark.format(escaped_list(sorted(dropped), LISTED)))
     return taken, remarks

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
+import codecs
 import io
 import re
 from collections.abc import Callable
 from pathlib import Path
 
-from ...module_utils.builds.requirements_file import decoded
 from ...module_utils.host.private_environment import SECRET
-from ..inventories.application_environment import Storage
-from .questions import InspectionError
+from .application_environment import Storage
+from .variable_files import EditError
 
 NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 #: Variables that the deployment sets itself.
@@ -58,26 +58,29 @@ def read(path: Path, *, strict: bool = True, warn: Callable[[str], None] = lambd
     `warn` gets a sentence for each variable in which a `$NAME` stays literal.
 
     Raises:
-        InspectionError: if the file is unreadable, or, if `strict`, it is empty or a line is invalid. The message contains no value.
+        EditError: if the file is unreadable, or, if `strict`, it is empty or a line is invalid. The message contains no value.
     """
     try:
         # Users of the collection run init before they install the controller's packages.
         from dotenv.parser import parse_stream
         from dotenv.variables import Variable, parse_variables
     except ImportError:
-        raise InspectionError(f"Reading {path} requires python-dotenv. Run: pip install python-dotenv") from None
+        raise EditError(f"Reading {path} requires python-dotenv. Run: pip install python-dotenv") from None
     try:
-        text = decoded(path.read_bytes())
+        data = path.read_bytes()
+        # PowerShell redirects output as UTF-16.
+        text = data.decode("utf-16" if data.startswith(codecs.BOM_UTF16_LE) else "utf-8-sig")
     except OSError as error:
-        raise InspectionError(f"Cannot read {path}: {error.strerror}.") from None
+        raise EditError(f"Cannot read {path}: {error.strerror}.") from None
     except ValueError:
-        raise InspectionError(f"{path} is not UTF-8. Save it with that encoding.") from None
+        raise EditError(f"{path} is not UTF-8. Save it with that encoding.") from None
     found: dict[str, str] = {}
     for name, value, (line, number), is_invalid in parse_stream(io.StringIO(text, newline=None)):
         is_literal = line.partition("=")[2].lstrip().startswith("'")
         atoms = [] if is_literal else list(parse_variables(value or ""))
         problem = ""
-        if is_invalid or (name and (value is None or not NAME.fullmatch(name) or "\0" in value)):
+        # A name without a value leaves the variable unset.
+        if is_invalid or (name and (not NAME.fullmatch(name) or "\0" in (value or ""))):
             problem = "is not of the form NAME=value"
         elif any(isinstance(atom, Variable) and atom.name not in found and atom.default is None for atom in atoms):
             problem = f"sets {name} from a variable that no earlier line defines. Define it, or put the value in single quotes"
@@ -87,7 +90,7 @@ def read(path: Path, *, strict: bool = True, warn: Callable[[str], None] = lambd
             found[name] = value if is_literal else "".join(atom.resolve(found) for atom in atoms)
         if problem and strict:
             blank_lines = line.removesuffix(line.lstrip()).count("\n")
-            raise InspectionError(f"Line {number + blank_lines} of {path} {problem}.")
+            raise EditError(f"Line {number + blank_lines} of {path} {problem}.")
     if strict and not found:
-        raise InspectionError(f"{path} defines no variable.")
+        raise EditError(f"{path} defines no variable.")
     return found

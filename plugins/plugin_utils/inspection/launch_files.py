@@ -1,0 +1,186 @@
+"""Reads the commands and variables in the files that start a team's services, each with the parser of its format."""
+
+from __future__ import annotations
+
+import configparser
+import json
+import re
+import shlex
+import tomllib
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from itertools import count
+from typing import Any
+
+import yaml
+
+from ..inventories.env_file import NAME
+
+#: The errors of a file that is not valid in its format, or has another structure.
+MALFORMED = (AttributeError, KeyError, TypeError, ValueError, configparser.Error, yaml.YAMLError)
+#: The keys of Compose, Kubernetes and hosting platforms that list services, and those that hold a service's command.
+SERVICE_LISTS = ("services", "containers", "workers")
+COMMAND_KEYS = ("entrypoint", "command", "args", "startCommand", "dockerCommand", "run_command")
+
+
+@dataclass
+class Service:
+    """A process that a file starts, or a script."""
+
+    #: Empty for a script, whose branches may repeat a command.
+    name: str
+    commands: list[str]
+    variables: dict[str, str] = field(default_factory=dict)
+    #: The directory that the command is probably close to, relative to the file's.
+    directory: str = ""
+    copies: int = 1
+
+
+def reader_of(file_name: str) -> Callable[[str], Iterator[Service]] | None:
+    """Return the reader for a file, or None if it is no launch file."""
+    return next((reader for pattern, reader in READERS.items() if re.fullmatch(f"(?i)({pattern})(.j2)?", file_name)), None)
+
+
+def read(file_name: str, text: str) -> list[Service]:
+    """Return the services in a file. An invalid file has none."""
+    reader = reader_of(file_name)
+    try:
+        return list(reader(text)) if reader else []
+    except MALFORMED:
+        return []
+
+
+def _logical_lines(text: str) -> list[str]:
+    lines = [line for line in text.splitlines() if not line.lstrip().startswith("#")]
+    return [line.strip() for line in re.sub(r"\\[ \t]*\n", " ", "\n".join(lines)).splitlines()]
+
+
+def _assignments(words: Iterable[str]) -> dict[str, str]:
+    pairs = (word.partition("=") for word in words)
+    return {name: value for name, equals, value in pairs if equals and NAME.fullmatch(name)}
+
+
+def _command(value: object) -> str:
+    return shlex.join(map(str, value)) if isinstance(value, list) else str(value or "")
+
+
+def _copies(value: object) -> int:
+    return int(str(value)) if str(value).isdigit() else 1
+
+
+def _procfile(text: str) -> Iterator[Service]:
+    for line in _logical_lines(text):
+        name, _, command = line.partition(":")
+        yield Service(name, [command])
+
+
+def _dockerfile(text: str) -> Iterator[Service]:
+    variables: dict[str, str] = {}
+    parts = {"ENTRYPOINT": "", "CMD": ""}
+    stages = []
+    for line in _logical_lines(text):
+        instruction, _, value = line.partition(" ")
+        instruction, value = instruction.upper(), value.strip()
+        if instruction == "FROM":
+            stages.append(" ".join(parts.values()))
+            parts = dict.fromkeys(parts, "")
+        elif instruction == "ENV":
+            words = shlex.split(value)
+            variables |= _assignments(words) if "=" in words[0] else {words[0]: " ".join(words[1:])}
+        elif instruction in parts:
+            parts[instruction] = _command(json.loads(value)) if value.startswith('["') else value
+    yield Service("image", [*stages, " ".join(parts.values())], variables)
+
+
+def _unit(text: str) -> Iterator[Service]:
+    parser = configparser.ConfigParser(delimiters=("=",), interpolation=None, allow_no_value=True, strict=False)
+    numbers = count()
+    # A unit may repeat a key.
+    parser.optionxform = lambda key: f"{key} {next(numbers)}"  # type: ignore[method-assign,assignment]
+    parser.read_string("[Service]\n" + "\n".join(_logical_lines(text)))
+    service = Service("unit", [])
+    for numbered_key, value in parser.items("Service"):
+        key = numbered_key.split()[0]
+        if key == "ExecStart":
+            service.commands.append(value.lstrip("-+!:"))
+        elif key == "Environment":
+            service.variables |= _assignments(shlex.split(value))
+    yield service
+
+
+def _supervisord(text: str) -> Iterator[Service]:
+    parser = configparser.ConfigParser(interpolation=None, allow_no_value=True, strict=False, inline_comment_prefixes=(";", "#"))
+    try:
+        parser.read_string(text)
+    except configparser.MissingSectionHeaderError:
+        # Celery's guide to daemons gives a file of variables this suffix.
+        yield from _script(text)
+    for name, program in parser.items():
+        if name.startswith("program:"):
+            words = shlex.shlex(program.get("environment", ""), posix=True)
+            words.whitespace, words.whitespace_split = ", \n", True
+            yield Service(name, [program["command"]], _assignments(words), copies=_copies(program.get("numprocs")))
+
+
+def _fly(text: str) -> Iterator[Service]:
+    document = tomllib.loads(text)
+    variables = {name: str(value) for name, value in document.get("env", {}).items()}
+    for name, command in document.get("processes", {}).items():
+        yield Service(name, [command], variables)
+
+
+def _yaml(text: str) -> Iterator[Service]:
+    # Compose's own tags only control how files are merged.
+    for document in yaml.safe_load_all(re.sub(r" !(reset|override)\b", "", text)):
+        yield from _listed_services(document)
+
+
+def _listed_services(node: object, replicas: object = 1, depth: int = 0) -> Iterator[Service]:
+    # Kubernetes has its containers at the fourth level.
+    if not isinstance(node, Mapping) or depth > 3:
+        return
+    for key, value in node.items():
+        if key not in SERVICE_LISTS:
+            yield from _listed_services(value, node.get("replicas", replicas), depth + 1)
+        elif isinstance(value, Mapping | list):
+            named = value.items() if isinstance(value, Mapping) else enumerate(value)
+            yield from (_service(str(name), service, replicas) for name, service in named if isinstance(service, Mapping))
+
+
+def _service(name: str, service: Mapping[str, Any], replicas: object) -> Service:
+    command = " ".join(_command(service[key]) for key in COMMAND_KEYS if key in service)
+    variables = service.get("environment") or service.get("env") or {}
+    if isinstance(variables, Mapping):
+        words = [f"{key}={value}" for key, value in variables.items() if value is not None]
+    else:
+        words = [f"{item.get('name')}={item.get('value', '')}" if isinstance(item, Mapping) else str(item) for item in variables]
+    build = service.get("build") or ""
+    context = build.get("context", "") if isinstance(build, Mapping) else build
+    copies = service.get("scale") or (service.get("deploy") or {}).get("replicas", replicas)
+    return Service(name, [command], _assignments(words), str(context), _copies(copies))
+
+
+def _script(text: str) -> Iterator[Service]:
+    script = Service("", [])
+    for line in _logical_lines(text):
+        # A line that belongs to a quotation over several lines is no plain command.
+        with suppress(ValueError):
+            words = [word for word in shlex.split(line, comments=True) if word != "export"]
+            assigned = _assignments(words)
+            if len(assigned) == len(words):
+                script.variables |= assigned
+            else:
+                script.commands.append(line.lstrip("@"))
+    yield script
+
+
+READERS: dict[str, Callable[[str], Iterator[Service]]] = {
+    r".*\.ya?ml": _yaml,
+    r".*\.service": _unit,
+    r".*\.(conf|ini)": _supervisord,
+    r"fly\.toml": _fly,
+    r"procfile.*": _procfile,
+    r"(.*dockerfile|containerfile).*": _dockerfile,
+    r".*\.sh|[\w-]+": _script,
+}
