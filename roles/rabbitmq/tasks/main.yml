@@ -54,6 +54,16 @@
       when: __rabbitmq.checked.fault != '' or not __probe.rabbitmq_running | default(false) or pki_replace | bool
       tags: [rabbitmq_start]
 
+    # A single node's settings can cut it off from the nodes whose replicas it still needs.
+    - name: Remove the other nodes before this node runs alone
+      celery_platform.stack.rabbitmq_forget:
+        node: "{{ __rabbitmq.node }}"
+        nodes: "{{ __rabbitmq.nodes }}"
+        members: "{{ __rabbitmq.members }}"
+      register: __rabbitmq_left_alone
+      when: __rabbitmq.nodes | length == 1 and __rabbitmq.info.nodes | length > 1 and not __rabbitmq.adopted
+      tags: [rabbitmq_configure, rabbitmq_start, rabbitmq_cluster]
+
     # Before the turns, which may stop at a node that the queues need until a new one has joined.
     - name: Configure the addresses of the other nodes
       celery_platform.stack.config_files:

@@ -19,6 +19,8 @@ RELEASE = "/etc/celery/orders/current/release"
 def site(tmp_path_factory):
     groups = {"rabbitmq": HOSTS, "pki": HOSTS, "redis": [FIRST], "celery_worker": [FIRST]}
     variables = {"celery_broker": "rabbitmq", "rabbitmq_minimum_nodes": 1, "lab_nested": True}
+    # A single host would turn TLS off, and so lock out the running producer.
+    variables |= {"rabbitmq_tls": True, "redis_tls": True}
     site = ReleasedSite(tmp_path_factory.mktemp("hosts"), "HEAD", "lab", groups, variables)
     try:
         site.set_lab("started")
