@@ -9,11 +9,12 @@ import subprocess
 import sys
 from contextlib import nullcontext
 from pathlib import Path
+from uuid import uuid4
 
 import pytest
 import yaml
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds import kept_archive
-from ansible_collections.celery_platform.stack.plugins.module_utils.releases.release_history import KEPT_ARCHIVE
+from ansible_collections.celery_platform.stack.plugins.module_utils.formats.release_files import KEPT_ARCHIVE
 from ansible_collections.celery_platform.stack.plugins.module_utils.sources import archive
 from ansible_collections.celery_platform.stack.plugins.module_utils.sources.commits import commit_of
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.drain import require_fleet_release
@@ -199,6 +200,31 @@ def test_copied_release_gets_the_current_login(tmp_path, monkeypatch):
     project.write("no index")
     code, shown, _ = project.pack(deployed)
     assert (code, "needs a login for index.invalid" in shown) == (2, True), shown
+
+
+@pytest.mark.slow
+@pytest.mark.needs("podman")
+def test_new_host_copies_the_running_image(tmp_path):
+    project = Project(tmp_path)
+    image = f"localhost/orders:{uuid4().hex[:12]}-abcd"
+    archive.write(tmp_path / "root.tar.gz", [("content", image.encode())])
+    subprocess.run(["podman", "import", "--quiet", tmp_path / "root.tar.gz", image], check=True)
+    deployed = probe(image.partition(":")[2], image=image)
+    hosts = {"celery_worker": {"hosts": {"new": {"__common_probe": probe()}, "deployed": {"__common_probe": deployed}}}}
+    tasks = [
+        {"import_role": {"name": "celery_app", "tasks_from": name}, "when": "not __celery_app.keeps_release"}
+        for name in ("pack.yml", "image.yml")
+    ]
+    try:
+        code, shown = project.play(tasks, hosts, site_keep_release=True, celery_app_runtime="container", celery_app_home=f"{tmp_path}/new")
+    finally:
+        subprocess.run(["podman", "rmi", image], check=True)
+
+    assert code == 0, shown
+    release = tmp_path / f"new/releases/{image.partition(':')[2]}-container"
+    assert ((release / "image").read_text(), (release / ".complete").read_text()) == (image, "shop\n")
+    (copy,) = (tmp_path / "build/copies").glob("*.archive")
+    assert image in kept_archive.read(copy, "index.json")["index.json"]
 
 
 def test_kept_archive_is_private_and_has_no_login(tmp_path):

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds import build_packages, kept_archive, shared_environment
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds.build_errors import BuildError
-from ansible_collections.celery_platform.stack.plugins.module_utils.releases.release_history import KEPT_ARCHIVE
+from ansible_collections.celery_platform.stack.plugins.module_utils.formats.release_files import KEPT_ARCHIVE
 
 from support.build_site import BACKEND, UV, Site, borrow_pip, offline_site, project, write
 from support.private_server import commit, serve

@@ -13,7 +13,7 @@ from typing import Any
 
 from packaging.specifiers import InvalidSpecifier, SpecifierSet
 
-from ..releases.release_history import KEPT_ARCHIVE
+from ..formats.release_files import KEPT_ARCHIVE
 from . import build_cache, build_sandbox, host_configuration, kept_archive, release_builder, shared_environment, uv_compatibility
 from .build_errors import BuildError, HostError
 from .environment_inputs import Inputs, installer_settings

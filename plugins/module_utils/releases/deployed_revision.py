@@ -15,10 +15,11 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from ..formats.layout import KEY_ID_SIZE
+from ..formats.release_files import KEPT_ARCHIVE
 from ..host import safe_paths
 from ..host.text import printable
 from ..upgrades import old_formats
-from .release_history import HISTORY_FILE, KEPT_ARCHIVE
+from .release_history import HISTORY_FILE
 from .revisions import TIMERS
 
 #: One directory for each application.

@@ -23,8 +23,6 @@ from .revisions import PREVIOUS, RELEASE, has_started
 HISTORY_FILE = ".history.json"
 #: The number of removed releases whose records are kept.
 REMOVED_RECORDS = 30
-#: The file in a release that holds the archive from which it was built.
-KEPT_ARCHIVE = ".release.tar.gz"
 
 FAILED_BUILD = "failed to build"
 FAILED_CHECK = "failed its check"

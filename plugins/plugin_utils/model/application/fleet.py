@@ -6,8 +6,9 @@ import os
 from dataclasses import dataclass
 from typing import Any
 
+from ....module_utils.formats.release_files import KEPT_ARCHIVE
 from ....module_utils.host.systemd_units import DRAINED
-from ....module_utils.releases.release_history import KEPT_ARCHIVE, release_id
+from ....module_utils.releases.release_history import release_id
 from ...queues import queue_list
 from ..inputs import UndefinedError
 from ..section import Section, derived
