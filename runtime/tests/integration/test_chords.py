@@ -173,6 +173,47 @@ def test_body_becomes_a_dead_letter_if_the_chord_has_lost_its_results(site, redi
     assert lines(site, "reports") == []
 
 
+SEND_CHAIN_AS_BODY = """
+from celery_platform.worker import app
+from celery import chord
+header = [app.signature("export", [part], task_id=part) for part in "AB"]
+print(chord(header, app.signature("report") | app.signature("export", ["last"], immutable=True)).delay().id)
+"""
+SEND_GROUP_IN_HEADER = """
+from celery_platform.worker import app
+from celery import chord, group
+first, second, third, *others = (app.signature("part", [number], immutable=True) for number in range(5))
+chord([*others, first | group(second, third)], app.signature("body", kwargs={"name": "results"})).delay()
+"""
+
+
+def test_failure_reaches_the_result_of_a_body_that_is_a_chain(site, redis_url):
+    site.write(EXPORTS)
+    site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1", key_prefix="shop:")
+    (site.folder / "broken-A").touch()
+    state = site.producer().backend.get_state
+    last = site.run("python", "-c", SEND_CHAIN_AS_BODY).stdout.strip()
+
+    with site.worker("--concurrency=1", "--without-mingle"):
+        wait_for("the last member", lambda: re.search(r"export\[B\] (succeeded|raised)", site.log()), why=site.log)
+        assert (state("B"), state(last)) == ("SUCCESS", "FAILURE")
+
+        (site.folder / "broken-A").unlink()
+        cli(site, "dead-letters", "replay", "A", "--yes")
+        wait_for("the body's success", lambda: state(last) == "SUCCESS", why=site.log)
+
+
+def test_group_at_the_end_of_a_member_keeps_the_size_of_the_header(site, redis_url):
+    site.write(SHOP)
+    site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1", key_prefix="shop:")
+    site.run("python", "-c", SEND_GROUP_IN_HEADER)
+
+    with site.worker("--concurrency=1", "--without-mingle"):
+        wait_for("the chord's end", lambda: lines(site, "results") or "cannot complete" in site.log(), why=site.log)
+
+    assert lines(site, "results") == ["[3, 4, [1, 2]]"]
+
+
 @pytest.mark.parametrize("is_ordered", [True, False])
 def test_repeated_run_is_counted_once_and_sends_a_body_that_its_first_run_lost(site, redis_url, monkeypatch, is_ordered):
     site.write(EXPORTS)

@@ -11,10 +11,10 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from celery import Celery, group, maybe_signature, states
+from celery import Celery, chord, group, maybe_signature, states
 from celery.app.task import Context
 from celery.backends.base import Backend
-from celery.canvas import Signature
+from celery.canvas import Signature, _chain
 from celery.exceptions import ChordError
 from celery.result import GroupResult, allow_join_result
 
@@ -37,12 +37,21 @@ def body_of(backend: Backend, request: Context) -> Signature:
     return maybe_signature(request.chord, app=backend.app)
 
 
+def _result_id(body: Signature) -> str | None:
+    """Return the ID of the result for which a chord's caller waits. A chain may have no ID, and its result is that of its last step."""
+    if isinstance(body, _chain) and body.tasks:
+        return _result_id(maybe_signature(body.tasks[-1], app=body.app))
+    if isinstance(body, chord):
+        return _result_id(maybe_signature(body.body, app=body.app))
+    return str(body.id) if body.id else None
+
+
 def body_state(backend: Backend, request: Context) -> str:
     """Return the stored state of the chord's body."""
-    body = body_of(backend, request)
-    if not body.id:
+    result_id = _result_id(body_of(backend, request))
+    if not result_id:
         return str(states.PENDING)
-    return str(backend.get_task_meta(body.id, cache=False)["status"])
+    return str(backend.get_task_meta(result_id, cache=False)["status"])
 
 
 def is_replayed(request: Context) -> bool:
@@ -77,12 +86,16 @@ def send_body(backend: Backend, request: Context, results: Callable[[], list[Any
 
 def fail(backend: Backend, request: Context, error: ChordError) -> None:
     """Store the failure of the chord's body, and call its errbacks."""
+    body = body_of(backend, request)
+    if not body.id:
+        # Celery stores the failure under this ID. The copy keeps it out of the request, from which the body may still be sent.
+        body = body.clone(task_id=_result_id(body) or request.group)
     try:
         # Celery takes the traceback from the exception that is being handled.
         raise error
     except ChordError:
         logger.exception("Chord %r raised: %r", request.group, error)
-        backend.chord_error_from_stack(body_of(backend, request), error)
+        backend.chord_error_from_stack(body, error)
 
 
 def abandon(backend: Backend, request: Context, cause: str) -> None:
@@ -103,7 +116,7 @@ def _store_dead_letter(app: Celery, body: Signature, request: Context, cause: st
     store = store_for(app, settings)
     if store is None:
         return
-    task_id = str(body.id or request.group)
+    task_id = str(_result_id(body) or request.group)
     queue = str(body.options.get("queue") or app.conf.task_default_queue)
     # The body was never sent, so the letter has no arguments and cannot be replayed.
     headers = {"task": body.task, "id": task_id}

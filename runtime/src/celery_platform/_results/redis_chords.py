@@ -81,8 +81,12 @@ class ChordBackend(RedisBackend):
         keys = self._keys_of_chord(group_id)
 
         def store() -> None:
+            lifetime = self._waiting_time or None
+            # A group at the end of a header's chain reports its own size under the header's ID.
+            if not self.client.set(keys.size, chord_size, ex=lifetime, nx=True) and int(self.client.get(keys.size) or 0) > chord_size:
+                return
             with self.client.pipeline() as pipe:
-                pipe.set(keys.size, chord_size, ex=self._waiting_time or None)
+                pipe.set(keys.size, chord_size, ex=lifetime)
                 if self._nested_results_time:
                     pipe.expire(keys.header, self._nested_results_time)
                 pipe.execute()
