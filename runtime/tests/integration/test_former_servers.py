@@ -66,8 +66,16 @@ def test_worker_and_its_subprocesses_use_the_deployment(shop):
         assert app.AsyncResult("nested").get(timeout=20) == 42
 
 
-def test_task_sent_during_the_import_is_refused(shop):
-    shop.write(SHOP + "answer.delay()")
+def test_task_sent_during_the_import_uses_the_deployment(shop):
+    app = shop.producer()
+    shop.write(SHOP + "assert answer.apply_async(task_id='early').backend.connparams['db'] == 1")
+    with shop.worker():
+        assert app.AsyncResult("early").get(timeout=20) == 42
+
+
+@pytest.mark.parametrize("workflow", ["group", *slow_cases("chain")])
+def test_workflow_sent_during_the_import_is_refused(shop, workflow):
+    shop.write(SHOP + f"import celery; celery.{workflow}(answer.si(), answer.si()).delay()")
     done = shop.run("python", "-c", "import celery_platform.worker", check=False)
     assert done.returncode
-    assert "the task answer is sent while shop:app is being imported" in done.stderr
+    assert "the task answer is sent in a workflow or through a given producer while shop:app is being imported" in done.stderr

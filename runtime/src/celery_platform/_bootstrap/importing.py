@@ -9,16 +9,21 @@ import functools
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from typing import Any
 
 from celery import Celery
 
-from celery_platform._bootstrap import discovery
+from celery_platform._bootstrap import configuration, discovery, startup
 from celery_platform._brokers import other_brokers
 from celery_platform._core import patches
 from celery_platform.exceptions import BadApplication
+from celery_platform.settings import load_settings
 
 PRODUCER_LOADER = "celery_platform.producer:Loader"
+#: With these options, Celery has already taken a connection or created results for the servers that the code names.
+_WORKFLOW_OPTIONS = ("producer", "publisher", "chain", "chord")
+_COPY = "_celery_platform_configured_copy"
 #: The name of the application, while it is being imported.
 _importing: str | None = None
 
@@ -41,10 +46,10 @@ def _ignoring_producer_loader(get_loader: Callable[[Celery], Any]) -> Callable[[
 
 
 @contextmanager
-def refusing_tasks(application: str) -> Iterator[None]:
-    """Raise BadApplication for a task that is sent in this block, unless it belongs to another service."""
+def redirecting_tasks(application: str) -> Iterator[None]:
+    """Send the tasks of this block to the deployment, except those of another service. Sending a workflow raises BadApplication."""
     global _importing
-    patches.SEND_TASK.apply(_refusing)
+    patches.SEND_TASK.apply(_redirecting)
     _importing = application
     try:
         yield
@@ -59,15 +64,34 @@ def _is_for_another_service(app: Celery, application: str, options: dict[str, An
     return other_brokers.own_broker(app) != other_brokers.own_broker(deployed)
 
 
-def _refusing(send: Callable[..., Any]) -> Callable[..., Any]:
+def _configured_copy(app: Celery) -> Celery:
+    """Return a client of the deployment with the settings that `app` has so far. `app` may still change them, so it stays unconfigured."""
+    if _COPY not in vars(app):
+        copy = other_brokers.unregistered_app(app.main, other_brokers.own_settings(app))
+        # The stamp for coalescing is added by a process-wide receiver, which must belong to the application itself.
+        given = replace(load_settings(), coalesce=[])
+        settings = configuration.with_application_values(copy, given)
+        configuration.apply(copy, given)
+        startup.install_client(copy, settings)
+        vars(app)[_COPY] = copy
+    client: Celery = vars(app)[_COPY]
+    return client
+
+
+def _redirecting(send: Callable[..., Any]) -> Callable[..., Any]:
     @functools.wraps(send)
     def send_task(app: Celery, name: str, *args: Any, **options: Any) -> Any:
         # The producers' loader configures the application before it sends.
-        if _importing and app.loader_cls != PRODUCER_LOADER and not _is_for_another_service(app, _importing, options):
+        is_configured = app.loader_cls == PRODUCER_LOADER or configuration.choices_of(app)
+        if not _importing or is_configured or _is_for_another_service(app, _importing, options):
+            return send(app, name, *args, **options)
+        if any(options.get(option) for option in _WORKFLOW_OPTIONS):
             raise BadApplication(
-                f"the task {name} is sent while {_importing} is being imported, before the deployment's broker is known; "
-                "send it from a signal such as worker_ready"
+                f"the task {name} is sent in a workflow or through a given producer while {_importing} is being imported, before the "
+                "deployment's servers are known; send it from a signal such as worker_ready"
             )
-        return send(app, name, *args, **options)
+        # The task's class of results reads the backend that the code names.
+        options.pop("result_cls", None)
+        return _configured_copy(app).send_task(name, *args, **options)
 
     return send_task

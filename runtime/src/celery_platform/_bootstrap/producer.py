@@ -220,7 +220,7 @@ if "uwsgi" in sys.modules:
 def load_producer() -> Celery:
     """Import, configure and return the user's application for a process that only sends tasks. Raises as `load_worker` does."""
     settings = load_settings()
-    with importing.refusing_tasks(settings.application):
+    with importing.redirecting_tasks(settings.application):
         app = discovery.find(settings.application, settings.setup)
     configure(app)
     return app

@@ -55,7 +55,7 @@ def load_worker(on_configured: Callable[[Celery], object] = lambda _: None) -> C
     """
     importing.export_producer_loader()
     given = load_settings()
-    with importing.refusing_tasks(given.application):
+    with importing.redirecting_tasks(given.application):
         app = discovery.find(given.application, given.setup)
     options.clear_url_variables()
     # Read before the deployment's values replace the application's.

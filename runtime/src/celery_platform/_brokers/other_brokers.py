@@ -31,10 +31,23 @@ _OWN, _PLAIN, _SERVERS = "_celery_platform_own_settings", "_celery_platform_plai
 Address = tuple[str, int | None, str]
 
 
+def own_settings(app: Celery) -> dict[str, Any]:
+    """Return the settings that an unconfigured application has made."""
+    return {name: app.conf[name] for name in DEFAULTS if conf.is_set(app, name)}
+
+
+def unregistered_app(name: str | None, settings: dict[str, Any]) -> Celery:
+    """Return a new application with the given Celery settings, which cannot be mistaken for a duplicate of the user's."""
+    app = Celery(name, loader="app", set_as_current=False, fixups=[])
+    _state._deregister_app(app)
+    app.conf.update(settings)
+    return app
+
+
 def remember_own_settings(app: Celery) -> None:
     """Record the settings that an application has made itself. Call this before they are overridden; later calls do nothing."""
     if _OWN not in vars(app):
-        vars(app)[_OWN] = {name: app.conf[name] for name in DEFAULTS if conf.is_set(app, name)}
+        vars(app)[_OWN] = own_settings(app)
 
 
 def own_broker(app: Celery) -> frozenset[Address]:
@@ -91,11 +104,7 @@ def install(app: Celery, settings: Settings) -> None:
 def _plain_twin(app: Celery) -> Celery:
     """Return an application that has only the settings that `app` made itself, and no result backend."""
     if _PLAIN not in vars(app):
-        twin = Celery(app.main, loader="app", set_as_current=False, fixups=[])
-        # It must not be mistaken for a duplicate of the application.
-        _state._deregister_app(twin)
-        twin.conf.update(vars(app).get(_OWN, {}) | {"result_backend": None})
-        vars(app)[_PLAIN] = twin
+        vars(app)[_PLAIN] = unregistered_app(app.main, vars(app).get(_OWN, {}) | {"result_backend": None})
     plain: Celery = vars(app)[_PLAIN]
     return plain
 
