@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from ..builds import lock_file, wheels
+from ..builds import kept_archive, lock_file, wheels
 from ..builds.build_system import builders, is_no_package, pyproject
 from ..builds.required_python import RequiredPython, required_python
 from ..builds.requirements_file import (
@@ -256,9 +256,9 @@ def _describe(request: Request, application: Application, vendored: Path | None)
 
 def _write_archive(release: PackedRelease, request: Request, application: Application, vendored: Path | None) -> None:
     path = Path(release.archive)
-    # An existing archive of the same release may have logins that have expired.
+    # An existing archive of the same release may have logins that have expired, or lack the file that its ID ignores.
     has_logins = _without_logins(application) != application
-    if path.exists() and not has_logins:
+    if path.exists() and not has_logins and kept_archive.read(path, archive.REQUIRED_PYTHON):
         return
     entries = list(_entries(request, application))
     entries.append((archive.REQUIRED_PYTHON, json.dumps(release.required_python).encode()))

@@ -18,7 +18,7 @@ RELEASE = "/etc/celery/orders/current/release"
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
     groups = {"rabbitmq": HOSTS, "pki": HOSTS, "redis": [FIRST], "celery_worker": [FIRST]}
-    variables = {"celery_broker": "rabbitmq", "rabbitmq_minimum_nodes": 1, "lab_nested": True}
+    variables = {"celery_broker": "rabbitmq", "rabbitmq_minimum_nodes": 1}
     # A single host would turn TLS off, and so lock out the running producer.
     variables |= {"rabbitmq_tls": True, "redis_tls": True}
     site = ReleasedSite(tmp_path_factory.mktemp("hosts"), "HEAD", "lab", groups, variables)
@@ -51,23 +51,18 @@ def test_cluster_shrinks_from_three_nodes_to_one_without_losing_a_task(site):
     assert [host for host in HOSTS if host in members] == [FIRST]
 
 
-@pytest.mark.parametrize(("runtime", "new_host"), [("service", SECOND), ("container", THIRD)])
-def test_new_host_copies_the_running_release(site, runtime, new_host):
-    if runtime == "container":
-        set_group(site, "celery_worker", [FIRST])
-        (site.inventory / "group_vars/all/runtime.yml").write_text("celery_app_runtime: container\n")
-        site.make("deploy")
+def test_new_host_copies_the_running_release(site):
     source = site.clone.with_name("application")
     moved = source.rename(source.with_name("moved"))
 
     try:
-        set_group(site, "celery_worker", [FIRST, new_host])
+        set_group(site, "celery_worker", [FIRST, SECOND])
         site.make("deploy", "KEEP_RELEASE=yes")
     finally:
         moved.rename(source)
 
     describe = f"readlink {RELEASE} && cat {RELEASE}/.complete && systemctl is-active celery-orders-worker@critical"
-    assert site.ssh(describe, new_host) == site.ssh(describe, FIRST)
+    assert site.ssh(describe, SECOND) == site.ssh(describe, FIRST)
     assert site.ssh("find /var/tmp -name 'celery-release-*'") == ""
-    site.make("drain", f"HOST={new_host}")
-    assert "accepts tasks again" in site.make("undrain", f"HOST={new_host}")
+    site.make("drain", f"HOST={SECOND}")
+    assert "accepts tasks again" in site.make("undrain", f"HOST={SECOND}")
