@@ -18,7 +18,7 @@ from support.targets import only_in_test_all
 
 SHOP = """
 import json
-from celery import Celery
+from celery import Celery, group
 from celery_platform._results import redis_chords
 
 app = Celery("shop")
@@ -32,6 +32,10 @@ def part(number):
 def body(results, name):
     with open(name, "w") as file:
         json.dump(results, file)
+
+@app.task(name="fan_out", bind=True)
+def fan_out(self):
+    return self.replace(group(part.s(number).set(task_id=str(9 - number)) for number in range(3)))
 
 @app.task(name="told")
 def told(request, error, traceback):
@@ -185,6 +189,22 @@ from celery import chord, group
 first, second, third, *others = (app.signature("part", [number], immutable=True) for number in range(5))
 chord([*others, first | group(second, third)], app.signature("body", kwargs={"name": "results"})).delay()
 """
+SEND_REPLACED_MEMBER = """
+from celery_platform.worker import app
+from celery import chord
+chord([app.signature("part", [7]), app.signature("fan_out")], app.signature("body", kwargs={"name": "results"})).delay()
+"""
+
+
+def test_group_that_replaces_a_member_keeps_its_order(site, redis_url):
+    site.write(SHOP)
+    site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1", key_prefix="shop:")
+    site.run("python", "-c", SEND_REPLACED_MEMBER)
+
+    with site.worker("--concurrency=1", "--without-mingle"):
+        wait_for("the body", lambda: lines(site, "results"), why=site.log)
+
+    assert lines(site, "results") == ["[7, [0, 1, 2]]"]
 
 
 def test_failure_reaches_the_result_of_a_body_that_is_a_chain(site, redis_url):

@@ -19,7 +19,7 @@ from zoneinfo import ZoneInfo
 
 import redis
 from billiard.einfo import ExceptionInfo
-from celery import Celery, states
+from celery import Celery, chord, signals, states
 from celery.contrib.testing.mocks import TaskMessage
 from celery.events.state import State
 from celery.exceptions import TaskRevokedError
@@ -66,6 +66,18 @@ def _is_mistimed(create: Callable[..., BaseSchedule], last_run: datetime, wait: 
     at_last_run = create(nowfun=lambda: last_run, app=app).remaining_estimate(last_run)
     when_due = create(nowfun=lambda: due, app=app).remaining_estimate(last_run)
     return (at_last_run, when_due) != (wait, timedelta())
+
+
+# --- Workflows ---
+
+
+def group_order() -> bool:
+    """The header tasks of a chord get the index that the chord has in an outer group, as after `Task.replace`."""
+    app, indexes = Celery(broker="memory://", backend="cache+memory://"), []
+    signals.before_task_publish.connect(lambda headers, **_: indexes.append(headers["group_index"]), weak=False)
+    chord([app.signature("first"), app.signature("second")], app.signature("body")).set(group_index=4).delay()
+    assert indexes in ([0, 1], [4, 4])
+    return indexes == [4, 4]
 
 
 # --- Events ---

@@ -29,6 +29,15 @@ def install(app: Celery, settings: Settings) -> None:
     if settings.uses_rabbitmq and patches.DELAYED_SEND.is_needed:
         celery54_delays.install(app)
     defer_unsubscribe()
+    patches.GROUP_ORDER.apply(_keeping_own_indexes)
+
+
+def _keeping_own_indexes(apply_tasks: Callable[..., Any]) -> Callable[..., Any]:
+    @functools.wraps(apply_tasks)
+    def apply_without_index(*args: Any, group_index: int | None = None, **options: Any) -> Any:
+        return apply_tasks(*args, **options)
+
+    return apply_without_index
 
 
 def install_worker(app: Celery) -> None:

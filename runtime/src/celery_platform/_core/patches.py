@@ -339,6 +339,12 @@ RESULT_SUBSCRIBE = Patch(
 RESULT_DRAIN = Patch(
     "celery.backends.redis:ResultConsumer.drain_events", "Sends the postponed unsubscribe commands first.", before="celery 5.7"
 )
+GROUP_ORDER = Patch(
+    "celery.canvas:group._apply_tasks",
+    "If a group or a chord replaces a member of a chord, all its tasks get that member's index, and Redis returns their results unordered.",
+    bug=True,
+    before="celery 5.6",
+)
 PENDING_CHILDREN = Patch(
     "celery.events.state:State._add_pending_task_child",
     "A monitor keeps an entry for every parent task that it never sees, so its memory grows without a limit.",
