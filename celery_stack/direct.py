@@ -98,8 +98,10 @@ def run(request: Request) -> int:
     from ..plugins.plugin_utils.direct import route, terminal
 
     given = {option.key: request.values[option.variable] for option in operation.options if option.variable in request.values}
+    if request.counted:
+        given["do"] = given["do"] | {"flags": given["do"]["flags"] | request.counted}
     try:
-        return terminal.run(opened, operation.name, given, request.check, runner.call)
+        return terminal.run(opened, operation.name, given, request.check, runner.call, request.counted)
     except route.UnsupportedError as error:
         raise NeedsPlaybookError(str(error)) from None
 

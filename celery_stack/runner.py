@@ -39,6 +39,8 @@ class Request:
     from_make: bool = False
     #: Whether the output goes to standard error, as that of a preview that precedes a JSON document.
     aside: bool = False
+    #: The flags that select the tasks of the preview. The preview's copy of the request fills them in for the real run.
+    counted: dict[str, str] = field(default_factory=dict)
 
 
 def program(name: str) -> list[str]:

@@ -10,6 +10,7 @@ from typing import IO, TYPE_CHECKING, Any
 
 import click
 
+from ..plugins.module_utils.host.text import is_one_line
 from . import ansible_options, direct, workflows
 from .project import UsageError
 from .selection import DefaultingGroup, site_from
@@ -62,7 +63,7 @@ def _command(name: str) -> Callable[[Callable[..., Changes | None]], click.Comma
 def _list(opened: Variables, as_json: bool) -> None:
     """List the variables. Secrets are not shown."""
     found = opened.listing()
-    lines = [f"{name}={value if value.isprintable() else ascii(value)}" for name, value in found.items()]
+    lines = [f"{name}={value if is_one_line(value) else ascii(value)}" for name, value in found.items()]
     click.echo(json.dumps(found, indent=2) if as_json else "\n".join(lines) or "The application has no variables.")
 
 

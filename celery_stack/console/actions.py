@@ -27,6 +27,8 @@ class Action:
     groups: Sequence[Mapping[str, Any]] = ()
     #: The Unix time at which they were read.
     read_at: float = 0
+    #: The URL of the filled-in form, which is offered if the command fails.
+    form: str = ""
     is_started: bool = False
     done: int = 0
     report: Report | None = None

@@ -13,6 +13,7 @@ from urllib.parse import quote
 from markupsafe import Markup
 
 from ...plugins.module_utils.host.text import TIME_UNITS, counted, duration, printable
+from ...plugins.plugin_utils.operations.task import attempt_label
 
 #: Characters of a value that are shown.
 MAX_LENGTH = 100_000
@@ -99,4 +100,4 @@ def task_id(letter_id: str) -> str:
 
 
 FILTERS: tuple[Callable[..., object], ...] = (number, counted, duration, moment, clock, plot, age, interval)
-FILTERS += (frames, paths, pretty, encoded, task_id)
+FILTERS += (attempt_label, frames, paths, pretty, encoded, task_id)

@@ -8,7 +8,7 @@ from urllib.parse import unquote
 from flask import Blueprint, abort, redirect, request, url_for
 from werkzeug import Response
 
-from ...plugins.module_utils.host.text import counted
+from ...plugins.module_utils.host.text import counted, is_one_line
 from . import failures
 from .actions import Action
 from .context import application, console, filters, page
@@ -17,6 +17,8 @@ from .readings import Command
 from .state import dead_letters
 
 forms = Blueprint("forms", __name__)
+#: Characters of a pause's reason that the runtime accepts.
+MAX_REASON = 200
 REPLAY_WARNING = "Each task runs again with its original ID and arguments. Fix the cause first, or it fails again."
 DELETE_WARNING = "A deleted task cannot be replayed or restored."
 
@@ -51,12 +53,26 @@ def confirm(id: str) -> Response:
     return _outcome(id)
 
 
+def reason_problem(reason: str) -> str:
+    """Return why a pause's reason is refused, or an empty string."""
+    if not reason.strip():
+        return "Give a reason, so that others know when they may resume the queue."
+    if len(reason) > MAX_REASON:
+        return f"Shorten the reason to {MAX_REASON} characters."
+    if not is_one_line(reason):
+        return "Remove the line breaks, tabs and other control characters from the reason."
+    return ""
+
+
 @forms.post("/pause")
 def pause() -> Response:
     """Pause a queue."""
-    queue = request.args["queue"]
-    command = Command.of("pause", queue=queue, reason=request.form["reason"].strip(), application=application())
-    return _submit(Action(f"Pause {queue}", command, url_for("pages.overview")))
+    queue, reason = request.args["queue"], request.form["reason"].strip()
+    form = url_for("pages.pause", queue=queue, reason=reason)
+    if reason_problem(reason):
+        return redirect(form, 303)
+    command = Command.of("pause", queue=queue, reason=reason, application=application())
+    return _submit(Action(f"Pause {queue}", command, url_for("pages.overview"), form=form))
 
 
 @forms.post("/resume")
@@ -70,13 +86,16 @@ def resume() -> Response:
 def backlog(verb: str) -> Response:
     """Set aside the tasks of one name in a queue, bring them back, or delete them."""
     queue, task = request.args["queue"], request.args["task"]
+    tasks = counted(request.args.get("count", 0, int), "task")
     title, warning = {
-        "set-aside": ("Set aside", f"Its waiting and scheduled tasks leave {queue}, and are kept. Tasks that are sent later still run."),
-        "replay": ("Bring back", f"Its set-aside tasks return to the end of {queue}."),
-        "delete": ("Delete", f"This deletes all its tasks that were set aside from {queue}. {DELETE_WARNING}"),
+        "set-aside": ("Set aside", f"They leave {queue}, and are kept. Tasks that were sent since the count still run."),
+        "replay": ("Bring back", f"They return to the end of {queue}. Tasks that were set aside since the count stay there."),
+        "delete": ("Delete", f"{DELETE_WARNING} Tasks that were set aside from {queue} since the count stay there."),
     }[verb]
-    command = Command.of("backlog", verb, task, queue=queue, sure=True, application=application())
-    return _submit(Action(f"{title} {task}", command, url_for("pages.queue", name=queue), warning, verb == "delete"))
+    command = Command.of(
+        "backlog", verb, task, flags={"counted": request.args["counted"]}, queue=queue, sure=True, application=application()
+    )
+    return _submit(Action(f"{title} {tasks} named {task}", command, url_for("pages.queue", name=queue), warning, verb == "delete"))
 
 
 @forms.post("/run")
@@ -119,7 +138,8 @@ def many(verb: str) -> Response:
     """Count the selected dead letters, or all that match the filters, for a replay or a deletion."""
     listed = console().readings.peek(dead_letters(application()))
     ids = {unquote(id_, errors="surrogatepass") for id_ in request.form.getlist("id")} if "selected" in request.form else None
-    groups = failures.select(listed.data["groups"] if listed.data else (), filters(), ids)
+    stored = listed.data["groups"] if listed.data else ()
+    groups = failures.select(stored, filters(), ids)
     warning = REPLAY_WARNING if verb == "replay" else DELETE_WARNING
     if verb == "replay" and (finished := sum(group["count"] for group in groups if group["reason"] == failures.FINISHED)):
         if "group" in filters():
@@ -131,6 +151,7 @@ def many(verb: str) -> Response:
         abort(409, f"Nothing was changed, because the selection has no tasks to {verb}.")
     counted_ids = [letter["id"] for group in groups for letter in reversed(group["letters"])]
     command = _letter_command(verb, counted_ids, max(group["last"] for group in groups))
-    back = url_for("pages.failures", **filters() | ({} if ids else {"group": None}))
+    is_partial = len(counted_ids) < sum(group["count"] for group in failures.select(stored, filters()))
+    back = url_for("pages.failures", **filters() | ({} if is_partial else {"group": None}))
     title = f"{verb.capitalize()} {counted(len(counted_ids), 'task')}"
     return _submit(Action(title, command, back, warning, verb == "delete", groups, listed.time))

@@ -13,9 +13,10 @@ from ...plugins.module_utils.remote.task_runs import PERIODS
 from ...plugins.plugin_utils.monitoring.runbooks import page_name, rendered
 from ...plugins.plugin_utils.operations import tasks_text
 from ...plugins.plugin_utils.paths import ROOT
-from . import chart
+from . import chart, state
 from . import failures as selection
 from .context import application, can_browse, console, counts, filters, is_automatic, page, read
+from .forms import reason_problem
 from .readings import Command, Reading
 from .state import POLL_SECONDS, STATUS, dead_letters, totals
 
@@ -26,6 +27,9 @@ RUNBOOKS = ROOT / "docs/runbooks"
 TASK_INTERVALS = {"running": 3, "reserved": 3, "queued": 10, "held": 10, "scheduled": 30}
 #: Seconds for which opening a page again shows the same answer about a task.
 REVISIT_SECONDS = 10
+#: Seconds between two checks of the hosts, by the latest verdict. A repair should show sooner than it would in a healthy deployment.
+STATUS_INTERVALS = {"healthy": 60, "warnings": 60, "problems": 15, "unknown": 15}
+TONES = {"healthy": "good", "ok": "good", "warnings": "warn", "warning": "warn", "unknown": "warn", "drained": ""}
 #: Seconds between two reads of the runs, by period. Summing up a week can take seconds of CPU time on each worker host.
 RUNS_INTERVALS = {"hour": 10, "day": 60, "week": 300}
 
@@ -46,13 +50,30 @@ def _has_changed(letters: Reading) -> bool:
     return bool(letters.data and latest.time > letters.time and latest.data["dead_letters"] not in (None, letters.data["stored"]))
 
 
+def _verdict(status: Reading, queues: Reading) -> tuple[str, str]:
+    """Return the tone and the text of the overview's verdict, which is no better than the page's worst section."""
+    found = None if status.is_pending else status.report.data
+    if found and found["verdict"] == "problems":
+        return "bad", found["summary"]
+    if status.report.problems and not status.report.data:
+        return "bad", "The status is unknown"
+    if queues.report.problems:
+        return "bad", "NOT HEALTHY: the queues cannot be read."
+    if queues.report.extra.get("down"):
+        return "bad", "NOT HEALTHY: a host is unreachable."
+    if not found:
+        return "", "Checking the hosts…"
+    return TONES[found["verdict"]], found["summary"]
+
+
 @pages.get("/")
 def overview() -> str:
     """Show the status and the queues."""
-    queues, status = read(totals(application()), POLL_SECONDS), read(STATUS, 60)
+    queues, previous = read(totals(application()), POLL_SECONDS), console().readings.peek(STATUS).report.data
+    status = read(STATUS, STATUS_INTERVALS[previous["verdict"] if previous else "unknown"])
     # On RabbitMQ, only the status has the details of a pause and the number of delayed tasks.
     details = {queue["name"].removeprefix(f"{application()}: "): queue for queue in (status.data or {}).get("queues", ())}
-    return page("overview", counts=queues, status=status, details=details)
+    return page("overview", counts=queues, status=status, details=details, verdict=_verdict(status, queues), tones=TONES)
 
 
 @pages.get("/queue")
@@ -68,7 +89,15 @@ def queue() -> str:
 
     # Counting by name reads every waiting task.
     lists = {"names": backlog("count", 15), "aside": backlog("list", 15)} if can_browse() else {}
-    return page("queue", name=name, queue=own, counts=queues, waits=backlog("waits", 5), most=PAGE_SIZE, **lists)
+    missing = [worker for worker in read(state.workers(application()), 15).report.extra.get("missing", ()) if name in worker["queues"]]
+    return page("queue", name=name, queue=own, counts=queues, waits=backlog("waits", 5), most=PAGE_SIZE, missing=missing, **lists)
+
+
+@pages.get("/queue/pause")
+def pause() -> str:
+    """Show a pause that was refused, with its reason."""
+    reason = request.args.get("reason", "")
+    return page("pause", queue=request.args["queue"], reason=reason, problem=reason_problem(reason))
 
 
 @pages.get("/failures")
@@ -77,8 +106,12 @@ def failures() -> str:
     command = dead_letters(application())
     previous = console().readings.peek(command)
     # A full store keeps its count while its content changes.
-    max_age = POLL_SECONDS if _has_changed(previous) or previous.report.problems else 60 if can_browse() else 600
-    reading = read(command, math.inf if console().actions.running() else max_age if can_browse() else _on_request(max_age))
+    max_age: float = POLL_SECONDS if _has_changed(previous) or previous.report.problems else 60 if can_browse() else 600
+    if console().actions.running():
+        max_age = math.inf
+    elif not (can_browse() or previous.report.problems):
+        max_age = _on_request(max_age)
+    reading = read(command, max_age)
     everything = reading.data["groups"] if reading.data else []
     groups = selection.select(everything, filters())
     queues = sorted({letter["queue"] for group in everything for letter in group["letters"]})
@@ -94,7 +127,13 @@ def failure() -> str:
     """Show a dead letter. Its arguments leave the host only if the URL asks for them."""
     flags = {"arguments": "arguments" in request.args}
     command = Command.of("dead-letters", "show", request.args["id"], flags=flags, application=application())
-    return page("failure", id=request.args["id"], reading=read(command, _on_request(REVISIT_SECONDS)))
+    previous = console().readings.peek(command)
+    reading = read(command, POLL_SECONDS if previous.report.problems and not _is_gone(previous) else _on_request(REVISIT_SECONDS))
+    return page("failure", id=request.args["id"], reading=reading, is_gone=_is_gone(reading))
+
+
+def _is_gone(letter: Reading) -> bool:
+    return any("There is no dead letter" in problem for problem in letter.report.problems)
 
 
 @pages.get("/task")
@@ -110,7 +149,8 @@ def task() -> str:
     if request.args.get("action") in console().actions.running():
         return page("task", id=id_, reading=Reading(), task={})
     previous = console().readings.peek(command)
-    interval = None if previous.report.problems else TASK_INTERVALS.get(fields(previous).get("state", ""))
+    has_failed = previous.report.problems or "incomplete" in fields(previous)
+    interval = REVISIT_SECONDS if has_failed else TASK_INTERVALS.get(fields(previous).get("state", ""))
     reading = read(command, interval or _on_request(REVISIT_SECONDS))
     return page("task", id=id_, reading=reading, task=fields(reading))
 
@@ -131,7 +171,7 @@ def tasks() -> str:
 @pages.get("/workers")
 def workers() -> str:
     """Show the running tasks."""
-    return page("workers", most=PAGE_SIZE, reading=read(Command.of("workers", application=application()), POLL_SECONDS))
+    return page("workers", most=PAGE_SIZE, reading=read(state.workers(application()), POLL_SECONDS))
 
 
 @pages.get("/schedule")

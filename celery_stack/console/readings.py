@@ -6,7 +6,7 @@ import logging
 import math
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -79,10 +79,13 @@ class _Entry:
 
 
 class Readings:
-    """The cache. Any thread may use it, and each command runs at most once at a time."""
+    """The cache. Any thread may use it, and each command runs at most once at a time.
 
-    def __init__(self, run: Run, clock: Callable[[], float] = time.time) -> None:
-        self._run, self._clock = run, clock
+    When one of the `probes` starts or stops failing, all other readings are outdated.
+    """
+
+    def __init__(self, run: Run, probes: Collection[Command] = (), clock: Callable[[], float] = time.time) -> None:
+        self._run, self._probes, self._clock = run, probes, clock
         self._entries: dict[Command, _Entry] = {}
         self._changed = threading.Condition()
 
@@ -120,6 +123,9 @@ class Readings:
             entry.is_running, entry.ended = False, self._clock()
             has_failed = bool(report.problems and not report.data)
             entry.rest = min(max(REST_FACTOR * (entry.ended - started), RETRY_SECONDS * has_failed), MAX_REST)
+            if command in self._probes and entry.reading.time and bool(report.problems) != bool(entry.reading.report.problems):
+                for other in self._entries.keys() - set(self._probes):
+                    self.expire(other)
             kept = entry.reading if has_failed else Reading(report.data, entry.ended)
             entry.reading = replace(kept, report=replace(report, output=""), is_pending=entry.is_expired)
             self._changed.notify_all()

@@ -21,6 +21,11 @@ def totals(application: str) -> Command:
     return Command.of("backlog", "totals", application=application)
 
 
+def workers(application: str) -> Command:
+    """Return the command that asks an application's workers for their tasks."""
+    return Command.of("workers", application=application)
+
+
 def dead_letters(application: str) -> Command:
     """Return the command that lists an application's dead letters."""
     return Command.of("dead-letters", "groups", application=application)
@@ -52,7 +57,7 @@ class Console:
 
     def __init__(self, run: Run, environment: str, applications: Sequence[str], *, read_only: bool = False) -> None:
         self.environment, self.applications, self.read_only = environment, applications, read_only
-        self.readings = Readings(run)
+        self.readings = Readings(run, probes=[*map(totals, applications)])
         self.actions = Actions(run, self.readings.expire)
         #: By application and queue.
         self.series: dict[tuple[str, str], Series] = defaultdict(Series)

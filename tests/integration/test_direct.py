@@ -275,3 +275,48 @@ def test_missing_sudo_password_is_the_only_report(site):
 
     reason = "is unreachable: sudo needs a password. Add --ask-become-pass (-K). (sudo: a password is required)"
     assert (done.returncode, done.stdout.decode().splitlines()[1:]) == (4, [f"- a {reason}", f"- b {reason}"])
+
+
+def test_history_keeps_the_reason_and_the_affected_tasks(site):
+    site.program("celery-platform", """echo 'Tasks affected: 3, named mail (3)' >&2; echo '{"changed": true}'""")
+
+    done = [site.run("pause", "default", "--reason", "障害\u3000対応"), site.run("backlog", "set-aside", "mail")]
+
+    history = site.run("history").stdout.decode()
+    assert "default. Reason: 障害\u3000対応" in history
+    assert "shop: mail. Tasks affected: 3, named mail (3)" in history
+    assert not any(b"Tasks affected" in one.stdout + one.stderr for one in done)
+
+
+@pytest.mark.parametrize(
+    ("words", "preview", "flag"),
+    [
+        ("backlog delete mail", {"dry_run": True, "counted": [["a", 3, 1]]}, '--counted=[["a", 3, 1]]'),
+        ("dead-letters purge --all", [{"id": "1", "task": "mail", "failed": "2020-01-01"}], "--until=2020-01-01"),
+    ],
+)
+def test_confirmed_deletion_selects_only_the_tasks_of_its_preview(site, words, preview, flag):
+    site.program("celery-platform", f"""echo "$@" >>calls; echo '{json.dumps(preview)}'""")
+    keyboard, terminal = os.openpty()
+    os.write(keyboard, b"y\n")
+
+    subprocess.run([*site.command, *words.split()], cwd=site.folder, env=site.environment, stdin=terminal, check=True, timeout=300)
+
+    os.close(keyboard)
+    os.close(terminal)
+    assert [flag in call for call in (site.folder / "calls").read_text().splitlines()] == [False, True]
+
+
+@slow
+def test_console_keeps_two_applications_apart_and_names_their_missing_workers(site, monkeypatch):
+    inventory = yaml.safe_load((site.folder / "hosts.yml").read_text())
+    inventory["celery_worker"]["hosts"]["b"] = {"celery_app_name": "blog"}
+    (site.folder / "hosts.yml").write_text(yaml.safe_dump(inventory))
+    site.program("celery-platform", """[ $1 = workers ] && exec echo '{"workers": []}'; echo "Error: No such command '$1'." >&2; exit 2""")
+    monkeypatch.setenv("PATH", site.environment["PATH"])
+
+    def missing(application):
+        return re.findall(r"\.(\w+) is missing", urlopen(f"{url}/workers?application={application}").read().decode())
+
+    with console(site.folder / "hosts.yml") as url:
+        assert [wait_for(name, lambda name=name: missing(name), seconds=90, every=0.5) for name in ("shop", "blog")] == [["a"], ["b"]]

@@ -19,7 +19,7 @@ MARKUP = "\"'><script>\ud800\x1b\n"
 EARLIER, NOW = "2020-01-01T00:00:00+00:00", datetime.now(UTC).isoformat(timespec="seconds")
 PAGES = ("/", "/failures", "/failure?id=1", "/task?id=1", "/tasks", "/workers", "/schedule", "/history")
 CHANGES = ("/pause?queue=a", "/resume?queue=a", "/run?entry=a", "/task/revoke?id=1", "/failure/replay?id=1&failed=1", "/failures/delete")
-CHANGES += ("/queue/set-aside?queue=a&task=b",)
+CHANGES += ("/queue/set-aside?queue=a&task=b&count=1&counted=0",)
 
 
 def group(task, *ids, reason="failed", failed=EARLIER, queue="default"):
@@ -33,6 +33,7 @@ class Site:
     def __init__(self, broker="redis", **options):
         self.broker, self.groups, self.problems = broker, [group("mail", "2", "1")], []
         self.reads, self.changes, self.skipped = Counter(), [], 0
+        self.status = None
         self.may_end = threading.Event()
         self.may_end.set()
         self.console = state.Console(self.run, "production", ["shop", "blog"], **options)
@@ -54,6 +55,12 @@ class Site:
             "totals": {"broker": self.broker, "queues": [], "dead_letters": count},
             "groups": {"groups": self.groups, "stored": count},
         }
+        if operation == "status" and self.status:
+            return Report(self.status)
+        if not self.problems and do[0] == "show":
+            return Report({}, problems=["shop: Error: There is no dead letter 1."])
+        if not self.problems and operation == "task":
+            return Report({"applications": {application: {"state": "finished"}}, "notes": [], "attempts": [], "log": []})
         if self.problems or do[0] not in answers:
             return Report({}, problems=self.problems or ["no answer"], extra={"down": {"app2": "No route to host"}})
         return Report({application: answers[do[0]]})
@@ -241,3 +248,46 @@ def test_traceback_opens_at_the_applications_frames_with_short_paths(directory):
     visible = [piece for part, folded in formats.frames(traceback) if not folded for piece in formats.paths(part)[::2]]
 
     assert "".join(visible) == '  File "shop/tasks.py", line 1\n    run()\n'
+
+
+def test_verdict_is_no_better_than_the_queues():
+    site = Site()
+    site.status = {"verdict": "healthy", "summary": "Healthy.", "findings": [], "hosts": []}
+    assert "Healthy." in site.get("/")
+
+    site.problems = ["Connection refused"]
+    site.pass_time(state.POLL_SECONDS)
+
+    shown = site.get("/", "automatic")
+    assert ("Healthy." in shown, "NOT HEALTHY" in shown, site.reads["status"]) == (False, True, 2)
+
+
+@pytest.mark.parametrize("broker", ["redis", "rabbitmq"])
+def test_open_pages_recover_after_an_outage(broker):
+    site, paths = Site(broker), ("/failures", "/failure?id=1", "/task?id=1")
+    site.problems = ["Connection refused"]
+    assert all("Connection refused" in site.get(path) for path in paths)
+
+    site.problems = []
+    site.pass_time(11)
+
+    assert [path for path in paths if "Cannot read" in site.get(path, "automatic")] == []
+
+
+@pytest.mark.parametrize(("reason", "advice"), [(" \u3000", "Give a reason"), ("x" * 201, "Shorten"), ("a\u202eb", "control characters")])
+def test_refused_pause_keeps_its_reason(reason, advice):
+    site = Site()
+
+    shown = site.get(site.post("/pause?queue=a", reason=reason).location)
+
+    assert (advice in shown, f'value="{formats.displayable(reason.strip())}"' in shown, site.ended()) == (True, True, [])
+
+
+def test_deleting_a_whole_group_by_its_ticks_returns_to_the_other_groups():
+    site = Site()
+    site.groups += [group("report", "3")]
+    key = re.search(r"group=(\w+)", site.get("/failures"))[1]
+
+    outcomes = [site.post(site.post(f"/failures/delete?group={key}", selected="", id=ids).location) for ids in (["1"], ["1", "2"])]
+
+    assert ["group=" in outcome.location for outcome in outcomes] == [True, False]

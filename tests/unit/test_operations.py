@@ -225,7 +225,7 @@ def test_task_report_has_the_application_that_knows_it_and_its_attempts():
 
     found = json.loads(task.report(options("task", id="7"), results=results, plan=plan, journals=journals).output)
 
-    assert found["applications"] == {"shop": {"state": "dead"}}
+    assert found["applications"] == {"shop": {"state": "dead", "task": "shop.pay", "queue": "default"}}
     assert [(run["attempt"], run["host"], run["last"][17:19]) for run in found["attempts"]] == [(1, "a", "02"), (2, "b", "09")]
 
 
@@ -237,6 +237,7 @@ def test_replay_is_listed_as_another_attempt():
     report = task.report(options("task", id="7"), results={}, plan=plan, journals={"a": journal(*run, dead, *run)})
 
     assert [(run["first"][17:19], run["last"][17:19]) for run in report.data["attempts"]] == [("00", "02"), ("06", "08")]
+    assert [*map(task.attempt_label, report.data["attempts"])] == ["1", "1 of replay 1"]
 
 
 def uninstall_plan(records, deployed=()):

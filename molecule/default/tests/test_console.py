@@ -20,7 +20,8 @@ pytestmark = pytest.mark.needs("chromium-driver")
 testinfra_hosts = ["ansible://celery_worker"]
 
 RUN = uuid.uuid4().hex[:8]
-MARKUP = RUN + """"><img src=x onerror=alert(1)>{{ 7 * 7 }}"""
+SCRIPTS = "障害対応\u3000می\u200cرود"
+MARKUP = RUN + """"><img src=x onerror=alert(1)>{{ 7 * 7 }}""" + SCRIPTS
 FAILURES = """
 app.send_task("orders.tasks.load_prices", [f"/srv/{id}"], task_id=id)
 app.send_task(markup)
@@ -83,6 +84,12 @@ def test_failed_task_is_found_replayed_and_succeeds_and_markup_stays_text(browse
     see(browser, ".outcome.good", "1 replayed")
     see_after_refresh(browser, "#state", "Succeeded")
     see(browser, "#log", "FileNotFoundError")
+    see(browser, "h1", "orders.tasks.load_prices")
+    see(browser, "dl", "Queue")
+    see(browser, "dl", "Worker")
+    see(browser, "#attempts", "1 of replay 1")
+    browser.open(f"/failure?id={task}")
+    see(browser, ".empty", "This dead letter is gone")
     node.host.check_output("rm /srv/%s", task)
 
     browser.open(f"/failures?q={RUN}")
@@ -104,6 +111,7 @@ def test_failed_task_is_found_replayed_and_succeeds_and_markup_stays_text(browse
     browser.open("/history")
     recorded = see(browser, "#operations tr", task).text
     assert all(text in recorded for text in ("dead-letters replay", "succeeded", f"{run_record.user()}@"))
+    see(browser, "#operations tr", "orders.tasks.decline_payment (2)")
 
 
 def test_flood_is_set_aside_and_brought_back_and_a_scheduled_task_is_cancelled(browser: Browser, node: Node) -> None:
@@ -125,8 +133,18 @@ def test_flood_is_set_aside_and_brought_back_and_a_scheduled_task_is_cancelled(b
     # Otherwise a worker would take the tasks that are brought back.
     node.host.check_output("celery-exec celery-platform pause batch")
     try:
-        for verb in ("Set aside", "Bring back", "Set aside", "Delete"):
+        for verb in ("Set aside", "Bring back", "Set aside"):
             confirm(f"{verb}: {name}", "29 tasks")
+        browser.open("/")
+        press(browser, "#queues a", "29 tasks set aside")
+        press(browser, f"button[aria-label='Delete: {name}']")
+        node.celery_python(f"for number in range(10): app.send_task({name!r}, queue='batch')")
+        node.host.check_output("celery-exec celery-platform backlog set-aside %s --yes", name)
+        press(browser, "#confirm", "Delete 29 tasks")
+        see(browser, "#aside", "10 tasks")
+        confirm(f"Delete: {name}", "10 tasks")
+        browser.open("/history")
+        see(browser, "#operations", f"{name} (29)")
     finally:
         node.host.check_output("celery-exec celery-platform resume batch")
 
@@ -141,6 +159,9 @@ def test_flood_is_set_aside_and_brought_back_and_a_scheduled_task_is_cancelled(b
         ("/tasks?period=week", "#tasks", "orders.tasks."),
         ("/workers", "h2", "celery@batch"),
         ("/schedule", "table", "expire_carts"),
+        ("/schedule", "#countdowns a", "batch"),
+        ("/task?id=*", "#log", "No host has logged this ID"),
+        ("/queue/pause?queue=batch&reason=+", "[role=alert]", "Give a reason"),
         ("/history", "#releases", "current"),
         ("/runbooks/CeleryDeadLetters.html", "h2", "Resolution"),
     ],
@@ -173,12 +194,17 @@ def test_task_in_a_paused_queue_is_counted_and_revoked(browser: Browser, node: N
         press(browser, "button", "Revoke the task")
         press(browser, "#confirm")
         see(browser, ".outcome.good", "confirmed the revoke")
+        see(browser, "#state", "Revoked")
+        assert not browser.find(".verdict button")
     finally:
         browser.open("/")
         press(browser, "button", "Resume")
         see(browser, ".outcome.good", "Resume batch")
     browser.open(f"/task?id={task}")
     see_after_refresh(browser, "#log", "Discarding revoked task")
+    see(browser, "h1", "orders.tasks.batch_import")
+    browser.open("/history")
+    see(browser, "#operations", f"Reason: {MARKUP}")
 
 
 @pytest.mark.slow
@@ -214,3 +240,35 @@ def test_only_ticked_tasks_are_deleted(browser: Browser, node: Node) -> None:
         press(browser, "#confirm", f"Delete {count} task")
         see(browser, ".outcome.good", f"{count} deleted")
         see(browser, ".heading, .empty", left)
+
+
+@pytest.mark.slow
+def test_stopped_worker_is_shown_as_missing(browser: Browser, node: Node) -> None:
+    unit = "celery-orders-worker@batch"
+    node.host.check_output("systemctl stop %s", unit)
+    try:
+        for path in ("/workers", "/queue?name=batch"):
+            browser.open(path)
+            see(browser, ".missing", "celery@batch")
+    finally:
+        node.host.check_output("systemctl start %s", unit)
+    wait_for("the worker", lambda: not browser.find(".missing"), seconds=60)
+
+
+@pytest.mark.slow
+def test_pages_report_a_stopped_redis_and_recover(browser: Browser, node: Node) -> None:
+    if node.variables.get("celery_broker") == "rabbitmq":
+        pytest.skip("The scenario's broker is a cluster.")
+    task = node.celery_python("result = app.send_task('orders.tasks.batch_import', [0]); result.get(60); print(result.id)")
+    browser.open("/")
+    see(browser, "#hosts")
+    node.host.check_output("systemctl stop redis-server")
+    try:
+        see(browser, "[role=alert]", "Cannot read the queues")
+        assert browser.find("#status .verdict.bad")
+        browser.open(f"/task?id={task}")
+        see(browser, "[role=alert]", "Cannot read the task")
+        assert not browser.find(".verdict button")
+    finally:
+        node.host.check_output("systemctl start redis-server")
+    see(browser, "#state", "Succeeded")

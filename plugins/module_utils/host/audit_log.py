@@ -29,7 +29,7 @@ FIELDS = (
     *("id", "deployment", "started", "ended", "operation", "details"),
     *("user", "machine", "job", "revision", "limit", "tags", "outcome", "process"),
 )
-LONGEST_VALUE = 200
+LONGEST_VALUE = 500
 
 Record = dict[str, Any]
 

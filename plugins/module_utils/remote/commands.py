@@ -14,6 +14,7 @@ from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from typing import IO, Any
 
+from ..formats.text import TASKS_LINE
 from ..host.audit_log import Store
 
 CHUNK = 65536
@@ -42,7 +43,9 @@ def _recorded(audit: dict[str, Any] | None) -> Iterator[Result]:
     outcome = "interrupted" if result.get("interrupted") else "failed" if result["rc"] else "succeeded"
     if audit and result["rc"] and "unknown_error" in audit and audit["unknown_error"] in result.get("stderr", ""):
         outcome = "unknown"
-    log(outcome=outcome, ended=datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z"))
+    tasks = [line for line in result.get("stderr", "").splitlines() if line.startswith(TASKS_LINE)]
+    details = {"details": f"{audit['record'].get('details', '')}. {tasks[-1]}"} if audit and tasks else {}
+    log(**details, outcome=outcome, ended=datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z"))
 
 
 def run(argv: list[str], audit: dict[str, Any] | None = None, input: str = "", emit: Emit | None = None, messages: object = ()) -> Result:

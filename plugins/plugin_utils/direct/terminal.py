@@ -36,8 +36,17 @@ WINDOW = 32
 MERGE_SECONDS = 0.2
 
 
-def run(session: Session, name: str, given: Mapping[str, Any], check: bool, call: Callable[[Sequence[str], Mapping[str, str]], int]) -> int:
+def run(
+    session: Session,
+    name: str,
+    given: Mapping[str, Any],
+    check: bool,
+    call: Callable[[Sequence[str], Mapping[str, str]], int],
+    counted: dict[str, str],
+) -> int:
     """Run an operation, and return the exit status. `call` runs an interactive command with an environment.
+
+    A preview adds the flags to `counted` that select only the tasks that it has counted.
 
     Raises UnsupportedError only before anything has changed.
     """
@@ -46,6 +55,7 @@ def run(session: Session, name: str, given: Mapping[str, Any], check: bool, call
         if "pipe" in report.extra:
             return _exec(session, report.extra)
         _show(report)
+        counted.update(report.extra.get("counted", {}))
         if report.extra["down"] and OPERATIONS[name].unreachable is Unreachable.REPORTED:
             if report.extra["options"]["format"] == "json":
                 _say(*(f"{host} is unreachable: {reason}" for host, reason in report.extra["down"].items()))

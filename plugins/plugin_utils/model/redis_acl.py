@@ -24,7 +24,7 @@ DIRECT_QUEUES = "*.dq2"
 #: The commands of producers, workers, beat, RedBeat and the result backend, with kombu 5.7.0 and the runtime package's transport.
 #: runtime/tests/integration/test_redis_transport.py reads the sources for those that only an option calls, such as LRANGE.
 CELERY_COMMANDS = (
-    "-@all +select +info +time +lpush +rpush +rpop +brpop +lrem +llen +lrange +lset "
+    "-@all +select +info +time +lpush +rpush +lpop +rpop +brpop +lrem +llen +lrange +lset "
     "+get +mget +set +setex +del +exists +expire +pexpire +pttl +incr +incrby +hget +hset +hsetnx +hdel +hlen "
     "+sadd +srem +smembers +sismember +zadd +zrem +zrange +zrangebyscore +zrevrangebyscore +zcount +zcard +zrank +bzpopmin "
     "+multi +exec +discard +watch +unwatch +evalsha +script|load +script|exists +wait "

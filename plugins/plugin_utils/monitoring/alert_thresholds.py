@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from ...module_utils.host.text import is_one_line
 from ..syntax.escape import yaml_quote
 
 Item = Mapping[str, Any]
@@ -33,7 +34,7 @@ def invalid_thresholds(thresholds: Sequence[Item], label: str, applications: Seq
         name, application = str(threshold[label] or ""), threshold.get("application") or ""
         matching = [item for item in applications if application in ("", item["name"])]
         seen[name, application] += 1
-        if not name or not name.isprintable():
+        if not name or not is_one_line(name):
             problems.append(f"{name!r} is not a valid name")
         elif application and not matching:
             problems.append(f"{name} names the unknown application {application}")

@@ -17,7 +17,7 @@ from ansible.parsing.dataloader import DataLoader
 from ansible.template import Templar, trust_as_template
 
 from ...module_utils.host import audit_log
-from ...module_utils.host.text import printable
+from ...module_utils.host.text import one_line
 from ..model.inputs import Settings
 from ..model_inputs import TaskInputs
 from ..run import run_record
@@ -66,7 +66,7 @@ def outage(reason: str) -> Result:
 
 def error_of(result: Result) -> str:
     """Return why a call has failed, as one bounded line."""
-    return printable(" ".join(str(result.get("msg") or "no response").split()), ERROR_LENGTH)
+    return one_line(str(result.get("msg") or "no response"))[:ERROR_LENGTH]
 
 
 class Host:

@@ -8,7 +8,7 @@ from typing import Any
 
 from ..model.section import as_data
 from ..run import run_record
-from . import on_call
+from . import on_call, workers
 from .fleet import Call, Fleet, Host, Report, Result, error_of
 from .options import RefusedError
 
@@ -69,4 +69,9 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
     results = fleet.call(applications, lambda host: command(fleet, host, plan, "celery-platform"))
     report = on_call.report({applications[host]: result for host, result in results.items()}, plan)
     data = json.loads(report["output"] or "{}") if plan["json"] else None
-    return Report(data, report["output"], report["problems"], unrecorded(results), report["changed"])
+    warnings, extra = unrecorded(results), {"counted": report["counted"]}
+    if fleet.operation.name == "workers":
+        answers = {applications[host]: result for host, result in results.items() if result.get("rc") == 0}
+        extra["missing"] = [worker for application, result in answers.items() for worker in workers.missing(fleet, application, result)]
+        warnings += [f"{worker['name']} did not reply." for worker in extra["missing"]]
+    return Report(data, report["output"], report["problems"], warnings, report["changed"], extra)

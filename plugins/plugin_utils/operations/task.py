@@ -7,12 +7,14 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ...module_utils.host.text import aligned, printable
+from ...module_utils.host.text import aligned, one_line
 from . import logs, on_call, runtime_command
 from .fleet import Call, Fleet, Host, Report, outage
 
 #: The log entries that are shown.
 MOST_ENTRIES = 100
+#: The length below which an ID, such as `*` or `42`, also occurs in the entries of other tasks.
+DISTINCTIVE_LENGTH = 8
 NOT_FOUND = ("unknown", "undetermined")
 
 
@@ -20,8 +22,7 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
     """Ask one host of each application for the task's state, and all hosts for its log entries."""
     selection = logs.plan(fleet, options)
     plan, applications = runtime_command.prepare(fleet, options)
-    # The ID must not be part of a longer ID or of a number.
-    search = {"count": MOST_ENTRIES + 1, "pattern": rf"(?<![\w-])(?<!\w\.){re.escape(options['id'])}(?![\w-]|[.:]\w)"}
+    search = {"count": MOST_ENTRIES + 1, "pattern": _pattern(options["id"])}
 
     def requests(host: Host) -> dict[str, Call]:
         state = {"state": runtime_command.command(fleet, host, plan, "celery-platform")} if host.name in applications else {}
@@ -36,6 +37,15 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
     return report(options, results={name: result(host, "state") for host, name in applications.items()}, plan=plan, journals=journals)
 
 
+def _pattern(id: str) -> str:
+    """Return the regular expression for the log entries of a task."""
+    escaped = re.escape(id)
+    if len(id) < DISTINCTIVE_LENGTH:
+        return rf'\[(\S+ )?{escaped}(\]| #\d)|"task_id": "{escaped}"|[Tt]ask:? {escaped}(?![\w-])'
+    # The ID must not be part of a longer ID or of a number.
+    return rf"(?<![\w-])(?<!\w\.){escaped}(?![\w-]|[.:]\w)"
+
+
 def report(
     options: Mapping[str, Any], *, results: Mapping[str, on_call.Result], plan: Mapping[str, Any], journals: Mapping[str, Any]
 ) -> Report:
@@ -48,12 +58,14 @@ def report(
     if sum(len(journal.get("entries", ())) for journal in journals.values()) > MOST_ENTRIES:
         notes.append(f"Only the latest {MOST_ENTRIES} entries and their attempts are shown.")
     attempts = _attempts(options["id"], entries)
+    if len(answers) == 1:
+        answers = {name: found | _logged(options["id"], found, entries) for name, found in answers.items()}
     data = {"applications": answers, "attempts": attempts, "log": [*map(logs.document, entries)], "notes": notes}
     if plan["json"]:
         return Report(data, json.dumps(data, indent=2), problems)
     parts = [_fields({"application": name} | found) for name, found in answers.items()]
     if attempts:
-        rows = [f"{one['attempt']}\t{one['host']}\t{one['first']}\t{one['last']}" for one in attempts]
+        rows = [f"{attempt_label(one)}\t{one['host']}\t{one['first']}\t{one['last']}" for one in attempts]
         parts.append(aligned("\n".join(["ATTEMPT\tHOST\tFIRST LOGGED\tLAST LOGGED", *rows])))
     period = f" in the last {options['since']}" if options["since"] else ""
     absent = "This ID was not found, but the search was incomplete." if notes else f"No host has logged this ID{period}."
@@ -61,8 +73,31 @@ def report(
 
 
 def _fields(fields: Mapping[str, Any]) -> str:
-    texts = {name.replace("_", " "): printable(" ".join(str(value).split())) for name, value in fields.items()}
+    texts = {name.replace("_", " "): one_line(str(value)) for name, value in fields.items()}
     return aligned("\n".join(f"{name}:\t{text}" for name, text in texts.items()))
+
+
+def _logged(id: str, found: Mapping[str, Any], entries: Sequence[logs.Entry]) -> dict[str, str]:
+    """Return the `task`, `queue` and `worker` that only the log still knows."""
+    id = re.escape(id)
+    logged: dict[str, str] = {}
+    patterns = (
+        rf"(?:Task|revoked task:) (?P<task>[^\s\[]+)\[{id}\]",
+        rf"^[^\[{{]*\[(?:(?P<queue>[^\s/]+)/)?(?P<task>\S+) {id} #",
+        rf'"task_id": "{id}", "task_name": "(?P<task>[^"]+)", "queue": (?:"(?P<queue>[^"]+)")?',
+    )
+    for entry in entries:
+        for match in filter(None, (re.search(pattern, entry["message"].partition("\n")[0]) for pattern in patterns)):
+            logged |= {name: value for name, value in match.groupdict().items() if value}
+            logged["worker"] = f"{entry['service']} on {entry['host']}"
+    # A waiting task has no worker, even if it has run before.
+    names = ("task", "queue", "worker") if found["state"] in ("finished", "running", "unknown") else ("task", "queue")
+    return {name: logged[name] for name in names if name in logged and not found.get(name)}
+
+
+def attempt_label(attempt: Mapping[str, Any]) -> str:
+    """Return the number of an attempt, which starts at 1 again in each replay."""
+    return f"{attempt['attempt']} of replay {attempt['replay']}" if attempt["replay"] else str(attempt["attempt"])
 
 
 def _attempts(id: str, entries: Sequence[logs.Entry]) -> list[dict[str, Any]]:
@@ -71,14 +106,15 @@ def _attempts(id: str, entries: Sequence[logs.Entry]) -> list[dict[str, Any]]:
     boundary = re.compile(rf"Task \S+\[{re.escape(id)}\] (?:(received)|from queue \S+ was stored as a dead letter)")
     attempts: list[dict[str, Any]] = []
     # A replay counts from 1 again, so the number alone does not tell two runs apart.
-    is_open, received = False, {}
+    is_open, received, replays = False, {}, 0
     for entry in entries:
         host, time = entry["host"], logs.timestamp(entry["time"])
         if found := boundary.search(entry["message"].partition("\n")[0]):
             is_open, received = False, {host: time} if found[1] else {}
+            replays += not found[1]
         elif found := number.match(entry["message"]):
             run = {"attempt": int(found[1] or found[2]), "host": host}
             if not is_open or not run.items() <= attempts[-1].items():
-                attempts.append(run | {"first": received.pop(host, time)})
+                attempts.append(run | {"replay": replays, "first": received.pop(host, time)})
             is_open, attempts[-1]["last"] = True, time
     return attempts

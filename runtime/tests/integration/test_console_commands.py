@@ -174,3 +174,51 @@ def test_revoke_fails_if_the_pool_cannot_terminate(shop):
 
     assert answer["rc"] == 1
     assert "still run" in answer["stderr"]
+
+
+def changed(site, *words):
+    return cli(site, "backlog", *words, "--yes", "--json")
+
+
+@on_redis
+@pytest.mark.parametrize("verb", ["delete", "replay"])
+def test_set_aside_tasks_that_arrive_after_the_count_stay(shop, verb):
+    schedule(shop, "a", "b", "c")
+    changed(shop, "set-aside", "works")
+    (row,) = documents(shop, "backlog list")[0]["set_aside"]
+    schedule(shop, "later", "latest")
+    changed(shop, "set-aside", "works")
+
+    done = changed(shop, verb, "works", f"--counted={json.dumps(row['counted'])}")
+
+    assert (json.loads(done.stdout)["count"], done.stderr) == (3, "Tasks affected: 3, named works (3)\n")
+    totals, *tasks = documents(shop, "backlog totals", "task later", "task latest")
+    assert (totals["queues"][0]["set_aside"], [task["state"] for task in tasks]) == (2, ["set-aside"] * 2)
+
+
+@on_redis
+def test_tasks_that_are_sent_after_the_count_are_not_set_aside(shop):
+    schedule(shop, "a", "b")
+    (row,) = documents(shop, "backlog count")[0]["tasks"]
+    schedule(shop, "later")
+
+    assert json.loads(changed(shop, "set-aside", "works", f"--counted={row['counted']}").stdout)["count"] == 2
+    assert documents(shop, "task later")[0]["state"] == "scheduled"
+
+
+def test_revoked_task_is_not_reported_as_waiting(shop):
+    shop.run("python", "-c", "from celery_platform.worker import app\nfor id in 'ab': app.send_task('works', task_id=id)")
+
+    cli(shop, "revoke", "a")
+
+    assert [task["state"] == "revoked" for task in documents(shop, "task a", "task b")] == [True, False]
+
+
+def test_text_in_any_script_is_kept_in_reasons_and_errors(shop):
+    text = "障害対応\u3000می\u200cرود\u00a0👩\u200d💻"
+    store_of(shop.producer()).add(letter(message=f"{text}\u202e"))
+
+    cli(shop, "pause", "default", "--reason", text)
+
+    assert text in cli(shop, "resume", "default").stdout
+    assert f"{text}\N{REPLACEMENT CHARACTER}" in cli(shop, "dead-letters", "show", "1").stdout

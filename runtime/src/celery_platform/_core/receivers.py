@@ -92,7 +92,7 @@ class Message:
     @property
     def heading(self) -> str:
         """The title on one line."""
-        return _cut(" ".join(self.title.split()), MAX_TITLE)
+        return _cut(" ".join(self.title.splitlines()).strip(), MAX_TITLE)
 
     def lines(self) -> list[str]:
         """Return the items and the footer as lines of plain text."""

@@ -1,4 +1,4 @@
-"""The files in which workers record their runs. This module also runs on hosts outside the package, so it has no dependencies.
+"""The files in which workers record their runs. This module also runs on hosts outside the package, so it needs only text.py.
 
 All workers of an application on a host share one directory. Each line of a file is one `Period` as JSON. A process writes each minute
 to `<hour>.<random>.jsonl`, where the hour is a Unix time. These files are later merged into `<hour>.jsonl`, which lists them.
@@ -16,6 +16,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, BinaryIO
+
+from .text import printable
 
 MINUTE, HOUR, DAY, WEEK = 60, 3600, 86400, 7 * 86400
 #: The name of the directory, which is in the application's log directory.
@@ -56,7 +58,7 @@ def number(value: Any) -> float:
 
 def text(value: Any) -> str:
     """Return a string from a file or a reply, bounded and printable. Raises one of MALFORMED if it is not a string."""
-    return "".join(character if character.isprintable() else "?" for character in str.strip(value)[:MAX_TEXT])
+    return printable(str.strip(value)[:MAX_TEXT], keep="", replacement="?")
 
 
 @dataclass

@@ -1,10 +1,15 @@
-"""Formats text for terminals and logs."""
+"""Formats text for terminals, logs and pages. This module also runs on hosts outside the package, so it has no dependencies."""
 
 from __future__ import annotations
 
 import re
 
+#: Begins the line on standard error in which a command names the tasks that it has changed.
+TASKS_LINE = "Tasks affected: "
 _COLOUR_CODE = re.compile(r"\x1b\[[0-9;:]*m")
+#: Control characters, line separators, direction overrides, and surrogates, which cannot be encoded. str.isprintable() would also
+#: reject ordinary text, such as Japanese spaces and the joiners in Persian and in emoji.
+_CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
 
 
 def without_colours(text: str) -> str:
@@ -12,12 +17,22 @@ def without_colours(text: str) -> str:
     return _COLOUR_CODE.sub("", text)
 
 
-def printable(text: str, keep: str = "\n") -> str:
-    """Remove colour codes, and replace each other control character that is not in `keep`.
+def printable(text: str, keep: str = "\n", replacement: str = "\N{REPLACEMENT CHARACTER}") -> str:
+    """Remove colour codes, and replace each other control character or direction override that is not in `keep`.
 
     Use this for any text that comes from a task, because its sender could otherwise control the reader's terminal.
     """
-    return "".join(char if char.isprintable() or char in keep else "\N{REPLACEMENT CHARACTER}" for char in without_colours(text))
+    return _CONTROL.sub(lambda found: found[0] if found[0] in keep else replacement, without_colours(text))
+
+
+def one_line(text: str) -> str:
+    """Return a text with single spaces in place of line breaks and other control characters."""
+    return re.sub(" +", " ", printable(text, keep="", replacement=" ")).strip(" ")
+
+
+def is_one_line(text: str) -> bool:
+    """Return whether a text can be shown unchanged on one line."""
+    return not _CONTROL.search(text)
 
 
 def duration(seconds: int | None) -> str:

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from celery_platform import __version__
 from celery_platform._core.masking import Mask
 from celery_platform._core.receivers import DeliveryError, Item, Message, Receiver
+from celery_platform._core.text import one_line
 from celery_platform.settings import SecretStr, Settings
 
 logger = logging.getLogger("celery_platform.alerts")
@@ -81,7 +82,7 @@ class Webhook:
         if len(self._pending) == MAX_PENDING:
             self._dropped += 1
         # Mask before truncating, or part of a secret could remain. Line breaks are removed, because each alert takes one line.
-        self._pending.append(Alert(*(" ".join(self.mask(text).split())[:MAX_LINE_LENGTH] for text in (title, detail, task_id))))
+        self._pending.append(Alert(*(one_line(self.mask(text))[:MAX_LINE_LENGTH] for text in (title, detail, task_id))))
 
     def start(self) -> bool:
         """Start the thread, or return False if it was already started. Call this in the main process, after the pool has forked."""

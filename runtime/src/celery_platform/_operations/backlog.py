@@ -34,6 +34,8 @@ class Row:
     oldest_seconds: int | None = None
     #: The waiting tasks by age class.
     ages: Counter[str] = field(default_factory=lambda: Counter(dict.fromkeys([*AGES, UNKNOWN_AGE], 0)))
+    #: The Unix time at which the latest task was sent, by its sender's clock.
+    counted: float = 0
 
     @classmethod
     def unexamined(cls, queue: str, waiting: int) -> Row:
@@ -80,7 +82,9 @@ class Tally:
             if len(self._named) >= 2 * MAX_NAMES:
                 self._merge_rarest()
             self._named[key] = Row(*key)
-        self._named[key].count(summary.age(now))
+        row = self._named[key]
+        row.count(summary.age(now))
+        row.counted = max(row.counted, summary.sent or 0)
 
     def _merge_rarest(self) -> None:
         for key in sorted(self._named, key=lambda key: -self._named[key].total)[MAX_NAMES:]:

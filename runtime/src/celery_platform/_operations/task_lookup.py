@@ -8,10 +8,13 @@ from typing import Any
 
 from celery import Celery, states
 from celery.backends.base import DisabledBackend
+from kombu.utils import json
 
 from celery_platform._brokers.errors import BROKER_ERRORS
 from celery_platform._brokers.redis import search
 from celery_platform._brokers.redis.message import SENT_AT
+from celery_platform._control.revoke_stores import is_missing, revoke_store
+from celery_platform._control.revokes import READ_WAIT
 from celery_platform._core.constants import SKIPPED
 from celery_platform._core.masking import masker
 from celery_platform._core.messages import MAX_NAME_LENGTH, is_number
@@ -28,6 +31,7 @@ ERROR_LENGTH = 500
 #: The latest Unix time that can be displayed.
 LATEST = 2**37
 RUNNING, FINISHED, DEAD, UNKNOWN, UNDETERMINED = "running", "finished", "dead", "unknown", "undetermined"
+REVOKED = "revoked"
 #: Begins `result_state` if the result backend cannot be read.
 UNAVAILABLE = "unavailable"
 MEANINGS = {
@@ -37,6 +41,7 @@ MEANINGS = {
     search.SET_ASIDE: "The task was set aside, and waits until it is replayed or deleted.",
     search.RESERVED: "A worker has taken the task, but does not report it as running. If that worker has died, the task is redelivered.",
     RUNNING: "A worker is running the task.",
+    REVOKED: "The task is revoked, and will not run. If its message is still waiting, a worker discards it.",
     FINISHED: "The task has finished.",
     DEAD: "The task has failed permanently, and is kept as a dead letter.",
     UNKNOWN: "No task with this ID is waiting or running. It was never sent, or it has finished and has no stored result.",
@@ -94,6 +99,8 @@ def look_up(app: Celery, settings: Settings, letters: Store, id: str) -> Fields:
         else:
             ended = result.get("result_state") in states.READY_STATES
             found = {"state": FINISHED if ended else UNKNOWN if settings.uses_redis_broker else UNDETERMINED}
+    if found["state"] not in (RUNNING, FINISHED, DEAD, UNKNOWN) and not unread:
+        found |= read("the revokes", lambda: _revoke(app, settings, id))
     if unread:
         found["incomplete"] = f"Cannot read {'; '.join(unread)}"
     fields = {"id": id, "state": found["state"], "meaning": MEANINGS[found["state"]]} | result | found
@@ -124,6 +131,17 @@ def _in_redis(settings: Settings, id: str) -> Fields | None:
         "sent": _time(found.message.get(SENT_AT)),
         "due": _time(found.due),
     }
+
+
+def _revoke(app: Celery, settings: Settings, id: str) -> Fields | None:
+    store = revoke_store(app, settings)
+    try:
+        is_revoked = store is not None and json.dumps(id) in store.read(READ_WAIT)
+    except BROKER_ERRORS as error:
+        if not is_missing(error):
+            raise
+        return None
+    return {"state": REVOKED} if is_revoked else None
 
 
 def at_worker(app: Celery, id: str) -> Fields | None:

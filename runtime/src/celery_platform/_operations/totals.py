@@ -19,6 +19,7 @@ from celery_platform._brokers.pauses.model import Pause, read_pauses
 from celery_platform._brokers.pauses.selection import pause_store
 from celery_platform._brokers.rabbitmq import held
 from celery_platform._brokers.redis.message import summarize
+from celery_platform._operations.backlog import open_store
 from celery_platform.settings import Settings
 
 #: Reading RabbitMQ's index of held tasks delivers its entries, so a process and its children read them only once.
@@ -36,6 +37,7 @@ class QueueTotals:
     oldest_seconds: int | None
     #: On RabbitMQ it has no details, because reading them counts as a delivery.
     paused: Pause | None
+    set_aside: int | None
 
 
 def read_totals(app: Celery, settings: Settings) -> tuple[list[QueueTotals], int | None]:
@@ -53,9 +55,17 @@ def read_totals(app: Celery, settings: Settings) -> tuple[list[QueueTotals], int
         # `flagged` misses a pause whose queue has no leader. Reading it fails instead.
         pauses |= read_pauses(store, [name for name in names if name not in pauses])
 
+    set_aside: dict[str, int] = {}
+    if settings.uses_redis_broker:
+        with open_store(settings) as aside:
+            groups = aside.groups()
+        set_aside = {name: sum(size for group, size, _ in groups if group.queue == name) for name in names}
+
     def totals(name: str) -> QueueTotals:
         waiting = sum(length for (queue, _), length in found.lengths.items() if queue == name)
-        return QueueTotals(name, waiting, found.held.get(name, 0), found.scheduled.get(name), ages.get(name), pauses.get(name))
+        return QueueTotals(
+            name, waiting, found.held.get(name, 0), found.scheduled.get(name), ages.get(name), pauses.get(name), set_aside.get(name)
+        )
 
     return [*map(totals, names)], None if found.letters_in_use else found.dead_letters
 

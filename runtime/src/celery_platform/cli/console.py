@@ -8,6 +8,7 @@ import shutil
 import sys
 import textwrap
 import time
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from itertools import zip_longest
@@ -21,7 +22,7 @@ from celery_platform._brokers import writes
 from celery_platform._brokers.errors import BROKER_ERRORS, OutcomeUnknown
 from celery_platform._brokers.rabbitmq.alarms import no_wait
 from celery_platform._core.masking import Mask, masked, masker
-from celery_platform._core.text import printable
+from celery_platform._core.text import TASKS_LINE, one_line, printable
 from celery_platform._dead_letters.model import Original
 from celery_platform._dead_letters.selection import store_for
 from celery_platform._dead_letters.store import Store
@@ -30,6 +31,7 @@ from celery_platform.settings import Settings, load_settings
 
 #: Seconds between progress messages.
 PROGRESS_INTERVAL = 2
+MAX_RECORDED_NAMES = 3
 _CHECK_FIRST = "When the broker has recovered, check the result before you repeat the command."
 _RESUME = "Some tasks may have moved. Run the command again to resume. No task is lost, but those that were in transit may run twice."
 
@@ -167,6 +169,15 @@ def confirm(question: str) -> None:
         raise click.ClickException("Nothing was changed, because there is no terminal to answer from. Add --yes to confirm.") from None
     if not confirmed:
         raise click.Abort
+
+
+def report_tasks(names: Counter[str]) -> None:
+    """Print the names and numbers of the tasks that a change affects, unless a person is reading. The host's audit log keeps the line."""
+    if sys.stderr.isatty():
+        return
+    listed = ", ".join(f"{one_line(name)} ({count})" for name, count in (+names).most_common(MAX_RECORDED_NAMES))
+    others = " and others" if len(names) > MAX_RECORDED_NAMES else ""
+    click.echo(f"{TASKS_LINE}{names.total()}" + (f", named {listed}{others}" if listed else ""), err=True)
 
 
 def report(done: str, count: int, wanted: Collection[str], ids: tuple[str, ...], what: str) -> None:

@@ -13,6 +13,7 @@ from kombu.exceptions import OperationalError
 
 from celery_platform._core import layout
 from celery_platform._core.messages import MALFORMED_ERRORS
+from celery_platform._core.text import printable
 from celery_platform.exceptions import PlatformError
 
 logger = logging.getLogger("celery_platform.pauses")
@@ -51,7 +52,7 @@ class Pause:
         """Parse the stored form. A malformed record is a pause without details."""
         try:
             fields = json.loads(stored)
-            by, reason = ("".join(filter(str.isprintable, fields[name][:MAX_TEXT_LENGTH])) for name in ("by", "reason"))
+            by, reason = (printable(fields[name][:MAX_TEXT_LENGTH], keep="", replacement="") for name in ("by", "reason"))
             return cls(datetime.fromtimestamp(fields["since"], UTC).timestamp(), by, reason)
         except (*MALFORMED_ERRORS, OSError):
             return cls()

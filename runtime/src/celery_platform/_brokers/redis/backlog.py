@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from math import inf
 from typing import NamedTuple
 
 from celery_platform._brokers.redis.lua import Script
@@ -54,14 +55,18 @@ class RedisBacklog:
             found = [(summarize(message), float(due)) for _, due, message in page if message is not None]
             yield [summary if due < 0 else summary._replace(due=due) for summary, due in found]
 
-    def set_aside(self, queue: str, task: str, dry_run: bool = False) -> Iterator[Moved]:
-        """Set aside a queue's tasks of one name, and yield the progress of each step. A dry run only counts them."""
-        if dry_run:
-            yield from (Moved(len(page), sum(summary.task == task for summary in page)) for page in self.read(queue))
-            return
+    def set_aside(self, queue: str, task: str, dry_run: bool = False, until: float = inf) -> Iterator[Moved]:
+        """Set aside a queue's tasks of one name that were not sent after a Unix time, and yield each step. A dry run only counts them."""
+
+        def matches(summary: Summary) -> bool:
+            return summary.task == task and (summary.sent or 0) <= until
 
         def selects(message: bytes | None) -> bool:
-            return message is not None and summarize(message).task == task
+            return message is not None and matches(summarize(message))
+
+        if dry_run:
+            yield from (Moved(len(page), sum(map(matches, page))) for page in self.read(queue))
+            return
 
         yield from self._walk_scheduled(queue, task, selects, held=False)
         for priority in PRIORITIES:

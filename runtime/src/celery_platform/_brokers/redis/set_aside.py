@@ -89,7 +89,7 @@ class SetAsideStore:
 
     def _take(self, stored: StoredGroup, *destination: str) -> Iterator[int]:
         keys, remaining = [self.index_key, self.key(stored.group), *destination], stored.size
-        while remaining and (taken := TAKE_SET_ASIDE.run(self.client, keys, stored.group.member, min(remaining, BATCH))):
+        while remaining and (taken := TAKE_SET_ASIDE.run(self.client, keys, stored.group.member, min(remaining, BATCH), remaining)):
             remaining -= taken
             yield taken
 

@@ -13,11 +13,8 @@ from datetime import UTC, datetime
 from celery.app.task import Context
 
 from celery_platform._core.masking import Mask
-from celery_platform._core.text import without_colours
+from celery_platform._core.text import printable, without_colours
 from celery_platform._observability.logs.records import EXTRA, Record, task_fields
-
-#: Characters that terminals interpret, or that some readers treat as a line break. Tabs and newlines are excluded.
-CONTROL_CHARACTERS = dict.fromkeys((*range(9), *range(11, 32), *range(127, 160), 0x2028, 0x2029), "\N{REPLACEMENT CHARACTER}")
 
 #: The attributes that every record has, and those that formatters add.
 STANDARD_ATTRIBUTES = frozenset(logging.makeLogRecord({}).__dict__) | {"message", "asctime", "taskName"}
@@ -65,7 +62,7 @@ class TextFormatter(logging.Formatter):
         """Return the full text of a record. Further lines are indented, so that a crafted task name cannot forge log lines."""
         # Masked after the colours are removed, because a highlighter may have split a secret.
         text = self.mask(without_colours(super().format(record)))
-        return text if text.isprintable() else text.translate(CONTROL_CHARACTERS).replace("\n", "\n  ")
+        return text if text.isprintable() else printable(text, keep="\n\t").replace("\n", "\n  ")
 
 
 class JsonFormatter(logging.Formatter):

@@ -7,6 +7,7 @@ import json
 import re
 import sys
 import time
+from collections import Counter
 from collections.abc import Callable
 from contextlib import closing, nullcontext
 from datetime import UTC, datetime
@@ -16,6 +17,7 @@ import click
 from celery import Celery
 
 from celery_platform._brokers import stats
+from celery_platform._brokers.redis.message import UNKNOWN_NAME
 from celery_platform._core.masking import Mask, masker
 from celery_platform._core.messages import MAX_NAME_LENGTH, shortened
 from celery_platform._core.outcomes import RESULT_NOT_STORED
@@ -32,6 +34,7 @@ from celery_platform.cli.console import (
     read_arguments,
     read_settings,
     report,
+    report_tasks,
     validate_selection,
 )
 
@@ -186,7 +189,7 @@ def replay(ids: tuple[str, ...], stdin: bool, everything: bool, yes: bool, **fil
         selected = _selected(store, ids, everything, filters, skip_finished=everything and not filters["reason"])
         if selected and not yes and everything:
             confirm(f"Replay {len(selected)} tasks?")
-        report("replayed", store.replay(selected, Progress("Replayed", len(selected)).add), selected, ids, "dead letter")
+        _report("replayed", store.replay([*selected], Progress("Replayed", len(selected)).add), selected, ids)
 
 
 @dead_letters.command()
@@ -198,14 +201,21 @@ def purge(ids: tuple[str, ...], stdin: bool, everything: bool, yes: bool, **filt
         selected = _selected(store, ids, everything, filters)
         if selected and not yes:
             confirm(f"Permanently delete {len(selected)} dead letters?")
-        report("deleted", store.remove(selected, Progress("Deleted", len(selected)).add), selected, ids, "dead letter")
+        _report("deleted", store.remove([*selected], Progress("Deleted", len(selected)).add), selected, ids)
 
 
-def _selected(store: Store, ids: tuple[str, ...], everything: bool, filters: dict[str, Any], skip_finished: bool = False) -> list[str]:
+def _report(done: str, count: int, selected: dict[str, str], ids: tuple[str, ...]) -> None:
+    # If another command has taken some of the tasks, only the number of the others is known.
+    report_tasks(Counter(selected.values()) if count == len(selected) else Counter({UNKNOWN_NAME: count}))
+    report(done, count, selected, ids, "dead letter")
+
+
+def _selected(store: Store, ids: tuple[str, ...], everything: bool, filters: dict[str, Any], skip_finished: bool = False) -> dict[str, str]:
+    """Return the task names of the selected dead letters by ID."""
     validate_selection(ids, everything, filters | {"until": None})
     wanted = set(ids)
     letters = [letter for letter in _filtered(store.list(), **filters) if everything or letter.id in wanted]
-    selected = [letter.id for letter in letters if not (skip_finished and letter.reason == RESULT_NOT_STORED)]
+    selected = {letter.id: letter.task for letter in letters if not (skip_finished and letter.reason == RESULT_NOT_STORED)}
     if skipped := len(letters) - len(selected):
         click.echo(f"Skipped {skipped} finished tasks whose result was not stored. To run them again, add --reason {RESULT_NOT_STORED}.")
     return selected

@@ -12,7 +12,7 @@ import click
 
 from celery_platform._brokers.pauses.model import MAX_TEXT_LENGTH, Pause
 from celery_platform._brokers.pauses.selection import pause_store
-from celery_platform._core.text import printable
+from celery_platform._core.text import is_one_line, printable
 from celery_platform._operations.pausing import wait_for_workers
 from celery_platform.cli.console import open_deployment, read_settings
 from celery_platform.settings import Settings
@@ -22,8 +22,8 @@ json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON."
 
 
 def _one_line(_: click.Context, __: click.Parameter, text: str) -> str:
-    if len(text) > MAX_TEXT_LENGTH or not text.isprintable():
-        raise click.BadParameter(f"use one line of at most {MAX_TEXT_LENGTH} printable characters")
+    if len(text) > MAX_TEXT_LENGTH or not is_one_line(text):
+        raise click.BadParameter(f"use one line of at most {MAX_TEXT_LENGTH} characters, without control characters")
     return text
 
 

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import json
+from collections import Counter
 
 import click
 
+from celery_platform._brokers.redis.message import UNKNOWN_NAME
 from celery_platform._brokers.redis.walking import WalkInterrupted
 from celery_platform._core.text import printable
 from celery_platform._operations import revocation
 from celery_platform._operations.task_lookup import look_up
-from celery_platform.cli.console import open_deployment, read_settings
+from celery_platform.cli.console import open_deployment, read_settings, report_tasks
 
 
 @click.command()
@@ -31,5 +33,7 @@ def revoke(id: str, terminate: bool, dry_run: bool, as_json: bool) -> None:
             outcome = "The task would be revoked." if dry_run else revocation.revoke(app, task, terminate)
         except (revocation.NotRevoked, WalkInterrupted) as error:
             raise click.ClickException(printable(str(error))) from error
+    if not dry_run:
+        report_tasks(Counter([task.get("task") or UNKNOWN_NAME]))
     fields = {"id": id, "task": task.get("task"), "was": task["state"], "outcome": outcome, "changed": True, "dry_run": dry_run}
     click.echo(json.dumps(fields, indent=2) if as_json else outcome)

@@ -16,7 +16,7 @@ from celery_platform.cli.console import format_cell, open_deployment, read_setti
 @click.argument("id")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 def task(id: str, as_json: bool) -> None:
-    """Report where a task is: queued, scheduled, held, set-aside, reserved, running, finished, dead or unknown.
+    """Report where a task is: queued, scheduled, held, set-aside, reserved, running, revoked, finished, dead or unknown.
 
     On Redis, the waiting tasks are read in short pages, so the command takes longer with a large backlog, but does not block Redis.
     RabbitMQ cannot search its queues, so a waiting task and an unknown ID are both reported as undetermined.
