@@ -8,7 +8,7 @@ STACK  := $(BIN)/python scripts/celery_stack.py make
 export ANSIBLE_CONFIG := $(CURDIR)/ansible.cfg
 
 # The command reads the options from its environment. Make would expand a $ in their values, which are used as typed.
-OPTIONS := ABANDON AGAIN APP DO ENV FAULT FILE FORMAT FROM HOST INVENTORY KEEP_RELEASE MERGE NEXT ORIGIN PAUSE QUEUE REASON SECRETS SOURCE SURE TO
+OPTIONS := ABANDON APP DO ENV FAULT FILE FORMAT FROM HOST INVENTORY KEEP_RELEASE MERGE NEXT ORIGIN PAUSE QUEUE REASON SECRETS SOURCE SURE TO
 export CELERY_STACK_MAKE_ORIGIN_OF_ENV       := $(origin ENV)
 export CELERY_STACK_MAKE_ORIGIN_OF_INVENTORY := $(origin INVENTORY)
 $(foreach name,$(OPTIONS),$(eval export CELERY_STACK_MAKE_$(name) := $$(value $(name))))
@@ -53,8 +53,8 @@ rollback: ## Switch to the previous release (TO=<release>, APP=, ABANDON=<applic
 drain: ## Let HOST finish its active tasks and stop accepting new tasks
 undrain: ## Let HOST accept tasks again
 maintain: ## Renew certificates, take the backup and show the status; run it daily
-backup: ## Write an encrypted Redis backup to backups/<ENV>
-restore: ## Restore the latest backup (FILE=; MERGE=yes if Redis already has tasks; AGAIN=yes; ORIGIN=<ID>)
+backup: ## Write an encrypted backup to backups/<ENV>
+restore: ## Restore the latest backup (FILE=; APP=; ORIGIN=<ID>)
 rotate: ## Replace passwords and keys without downtime (SECRETS=<glob>,…, PAUSE=yes)
 replace-ca: ## Replace the private CA and all certificates without downtime
 upgrade: ## Upgrade Debian packages host by host

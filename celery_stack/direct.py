@@ -143,6 +143,29 @@ def vault_file(site: Site) -> str:
     return os.path.relpath(str(vault_files.target([Path(os.path.abspath(site.inventory))], DataLoader()).vault))
 
 
+def application_hosts(site: Site, application: str, arguments: list[str]) -> list[str]:
+    """Return the workers, beats and producers of an application. Raises UsageError if it has none."""
+    _load_ansible()
+    from ansible.errors import AnsibleError
+
+    from ..plugins.plugin_utils.direct.inventory import Inventory
+
+    hosts: dict[str, list[str]] = {}
+    try:
+        inventory = Inventory([*site.sources(), *arguments])
+        members = (host for group in ("celery_worker", "celery_beat", "celery_producer") for host in inventory.groups.get(group, ()))
+        for host in dict.fromkeys(members):
+            name = inventory.templar(host).resolve_variable_expression("celery_app_name")
+            hosts.setdefault(str(name), []).extend([host] if host in inventory.selected else [])
+    except AnsibleError as error:
+        raise UsageError(str(error)) from None
+    if application not in hosts:
+        raise UsageError(f"--application must be one of: {', '.join(hosts)}. Nothing was changed.")
+    if not hosts[application]:
+        raise UsageError(f"--limit excludes every host of {application}. Nothing was changed.")
+    return hosts[application]
+
+
 def login(site: Site, host: str, arguments: list[str]) -> list[str]:
     """Return the command that opens a shell on a host, by default the first worker host; [] for an absent lab. Raises UsageError."""
     _load_ansible()

@@ -206,9 +206,19 @@ def _split_selection(options: Sequence[str]) -> tuple[argparse.Namespace, list[s
     return parser.parse_known_args(options)
 
 
+def _limited_to_application(request: Request) -> Request:
+    """Replace --application by a limit. Of several limits, Ansible uses the last."""
+    values = dict(request.values)
+    if not (application := values.pop("__deploy_application", None)):
+        return request
+    hosts = direct.application_hosts(request.site, application, _split_selection(request.arguments)[1])
+    return replace(request, values=values, arguments=[*request.arguments, f"--limit={','.join(hosts)}"])
+
+
 def _deploy(request: Request) -> int:
     started, site = time.monotonic(), request.site
     with asked_once(request) as request:
+        request = _limited_to_application(request)
         # With the tags of site.yml, the other playbooks would skip all their tasks.
         selection, arguments = _split_selection(request.arguments)
         if not selection.runs:

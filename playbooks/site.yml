@@ -17,6 +17,7 @@
 #     stages/monitoring.yml    host_checks, exporters, log_forwarder, alertmanager, prometheus, dashboards
 #     stages/cleanup.yml       Removes services that have left the inventory
 #     record.yml               Records the deployed settings
+#   stages/data_identity.yml   Reports a broker that has lost its data
 - name: Check all settings
   import_playbook: preflight.yml
   vars:
@@ -36,3 +37,7 @@
   import_playbook: stages/services.yml
   when: *is_selected
   vars: *after_preflight
+
+- name: Check that the brokers have kept their data
+  import_playbook: stages/data_identity.yml
+  when: *is_selected

@@ -1,6 +1,5 @@
 ---
-# Saves what Redis holds, encrypted, into a folder on this machine: tasks that wait or are scheduled, dead letters, results. A replica is
-# asked, if there is one. What RabbitMQ holds cannot be read without taking it: its quorum queues keep each message on three hosts.
+# Saves a recovery point of the deployment, encrypted, into a directory on the controller. docs/runbooks/SaveAndRestore.md has its contents.
 - name: Read which hosts belong to the deployment
   import_playbook: ../stages/identity.yml
   vars: {__site_assigns_id: true}
@@ -15,15 +14,18 @@
       ansible.builtin.import_role:
         name: celery_platform.stack.site
 
-    - name: Check the options, and that the run includes a Redis host
+    - name: Check the options, and that the run includes the brokers
       celery_platform.stack._operation:
         name: backup
-        call: backup.require_redis
-        facts: {redis: "{{ groups['redis'] | default([]) }}", hosts: "{{ ansible_play_hosts }}"}
+        call: backup.require_broker
+        facts:
+          groups: {redis: "{{ groups['redis'] | default([]) }}", rabbitmq: "{{ groups['rabbitmq'] | default([]) }}"}
+          hosts: "{{ ansible_play_hosts }}"
       run_once: true
 
-- name: Create a Redis backup on the controller
-  hosts: "{{ groups | celery_platform.stack._hosts('redis') }}"
+# A broker's host comes first, so tasks that run once see its backup settings.
+- name: Create a backup on the controller
+  hosts: "{{ groups | celery_platform.stack._hosts('redis:rabbitmq:celery_worker:celery_beat') }}"
   vars_files: "{{ lookup('celery_platform') }}"
   strategy: linear
   become: true
@@ -47,17 +49,17 @@
     - name: Read which encryption keys the data needs
       ansible.builtin.import_tasks: ../tasks/survey_brokers.yml
       vars:
-        __stored_surveys: "{{ [{'id': 'keys', 'hosts': ansible_play_hosts, 'broker': 'redis', 'local': true, 'data': 'everything',
+        __stored_surveys: "{{ [{'id': 'keys', 'hosts': __redis.roles | list, 'broker': 'redis', 'local': true, 'data': 'everything',
           'applications': __backup_applications, 'ignore': [], 'results': true}] if __backup_applications else [] }}"
 
-    - name: Create a Redis backup on the controller
-      ansible.builtin.import_role:
-        name: celery_platform.stack.redis
-        tasks_from: backup.yml
-        rolespec_validate: false
+    - name: Create a backup on the controller
+      ansible.builtin.import_tasks: tasks/backup.yml
       vars:
-        __redis_backup_key_ids: "{{ __stored_answers | celery_platform.stack.backup_key_ids(__backup_encrypted
-          | map(attribute='celery_app_encryption_keys.0')) if __backup_applications else [] }}"
+        __backup_current_keys: "{{ __backup_encrypted | map(attribute='celery_app_encryption_keys.0') }}"
+        # RabbitMQ's data is not surveyed, so it may need any key that the applications have now.
+        __backup_keys: "{{ __backup_encrypted | map(attribute='celery_app_encryption_keys') | flatten
+          if groups['rabbitmq'] | default([]) else __backup_current_keys }}"
+        __backup_key_ids: "{{ __stored_answers | celery_platform.stack.backup_key_ids(__backup_keys) if __backup_applications else [] }}"
 
     # A site comes back from these and the backup: the vault, and the CA in pki/.
     - name: Check for uncommitted inventory files
@@ -78,3 +80,9 @@
         msg: "The backup does not include the inventory. Commit these files: {{ __backup_changes.stdout_lines | join(', ') }}"
       run_once: true
       when: __backup_changes.stdout | default('') | length > 0
+
+    - name: Check that the backup is complete
+      ansible.builtin.fail:
+        msg: "The backup is incomplete, and is not recorded. It lacks {{ __backup.problems | join('; ') }}"
+      run_once: true
+      when: __backup.problems | default([]) | length > 0

@@ -86,8 +86,8 @@
         name: maintain
         call: maintain.report
         facts:
-          recipients: "{{ groups['redis'] | default([]) | select('in', ansible_play_hosts) | map('extract', hostvars)
-            | map(attribute='redis_backup_recipients', default=[]) }}"
+          recipients: "{{ (groups['redis'] | default([]) + groups['rabbitmq'] | default([])) | select('in', ansible_play_hosts)
+            | map('extract', hostvars) | map(attribute='redis_backup_recipients', default=[]) }}"
           check: "{{ ansible_check_mode }}"
         by_host:
           renewals: __pki_renewal

@@ -1,9 +1,9 @@
 ---
-# Shows what a backup holds, and adds it to Redis while the workers are drained. The next run finishes an interrupted one.
+# Shows what a backup holds, and adds it to the brokers. The next run finishes an interrupted one.
 #   -e redis_restore_file=<path>   the backup; by default, this deployment's newest
 #   -e redis_restore_origin=<id>   also if the backup belongs to the deployment with this ID
-#   -e redis_restore_merge=true    also if Redis already holds tasks
-#   -e redis_restore_again=true    also the tasks that an earlier restore of the same backup has added
+#   -e restore_application=<name>  only this application
+#   -e restore_dead_letters=true   only dead letters, also those that were purged
 - name: Read which hosts belong to the deployment
   import_playbook: ../stages/identity.yml
 
@@ -17,107 +17,125 @@
       ansible.builtin.import_role:
         name: celery_platform.stack.site
 
-    - name: Check the options, and that the run includes a Redis host
+    - name: Check the options, and that the run includes the brokers
       celery_platform.stack._operation:
         name: restore
-        call: backup.require_redis
-        facts: {redis: "{{ groups['redis'] | default([]) }}", hosts: "{{ ansible_play_hosts }}"}
+        call: backup.require_broker
+        facts:
+          groups: {redis: "{{ groups['redis'] | default([]) }}", rabbitmq: "{{ groups['rabbitmq'] | default([]) }}"}
+          hosts: "{{ ansible_play_hosts }}"
       run_once: true
 
-# One play that collects its errors and fails at the end: Ansible would otherwise stop with the workers drained.
+# A broker's host comes first, so tasks that run once see its backup settings.
 - name: Restore the backup
-  hosts: "{{ groups | celery_platform.stack._hosts('redis:celery_worker:celery_beat') }}"
+  hosts: "{{ groups | celery_platform.stack._hosts('redis:rabbitmq:celery_worker:celery_beat') }}"
   vars_files: "{{ lookup('celery_platform') }}"
   strategy: linear
   become: true
   gather_facts: false
   ignore_unreachable: true
   vars:
-    __restore_note: for a restore
-    __restore_has_workers: "{{ 'celery_worker' in group_names or 'celery_beat' in group_names }}"
+    __restore_directory: "{{ __redis.restored | dirname }}"
   tasks:
+    - name: Read the shared variables
+      ansible.builtin.import_role:
+        name: celery_platform.stack.site
+
     - name: Create the deploy lock
       celery_platform.stack.deploy_lock:
       tags: [always]
 
-    - name: Check the backup and the target Redis
-      ansible.builtin.import_role:
-        name: celery_platform.stack.redis
-        tasks_from: restore_check.yml
-        rolespec_validate: false
+    - name: Read the replication roles
+      celery_platform.stack.redis_dump:
+        server: "{{ __redis.server }}"
+      register: __redis_dump
+      # Only the master is needed.
+      failed_when: false
+      when: "'redis' in group_names"
 
-    - name: Read whether there is anything to restore
-      celery_platform.stack._operation: &plan
-        name: restore
-        call: restore.plan
-        facts: {check: "{{ ansible_check_mode }}"}
-        by_host: {previews: __redis_preview, errors: __redis_restore_error}
+    - name: Read the IDs of the brokers' data, and the history
+      ansible.builtin.import_tasks: ../tasks/read_data_identity.yml
+      vars: {__data_with_history: true}
+
+    - name: Read the record of the last backup
+      celery_platform.stack.redis_backup_record:
+        path: "{{ __site_backup_record }}"
+      register: __redis_recorded
+      when: "'redis' in group_names and not redis_restore_file | default('')"
+
+    - name: Check that the backup belongs to this deployment
+      ansible.builtin.assert:
+        that: not __redis.backup_catalog.restore_refusal
+        fail_msg: "{{ __redis.backup_catalog.restore_refusal }}"
+        quiet: true
       run_once: true
-      register: __restore
 
-    - name: Show that the workers are being drained
-      ansible.builtin.debug:
-        msg: Draining the workers. If this run is interrupted, run the same command again to finish it and undrain them.
+    - name: Create the decrypted backup
+      celery_platform.stack.redis_backup_decrypt:
+        src: "{{ __redis.restore_file }}"
+        identity: "{{ redis_backup_identity }}"
+        owner: "{{ __site_environment.path }} {{ __restore_directory }}"
       run_once: true
-      when: __restore.restores
-
-    - name: Drain the workers
-      when: __restore_has_workers and __restore.restores
-      block:
-        - name: Drain the host
-          celery_platform.stack.celery_drain:
-            state: drained
-            note: "{{ __restore_note }}, since {{ now(utc=true, fmt='%Y-%m-%d %H:%M') }} UTC"
-      rescue:
-        - name: Read the error
-          ansible.builtin.set_fact:
-            __redis_restore_error: "Nothing was restored, because {{ inventory_hostname }} cannot be drained:
-              {{ ansible_failed_result.msg }}"
-
-    - name: Read whether a failed drain prevents the restore
-      celery_platform.stack._operation: *plan
-      run_once: true
-      register: __restore
+      check_mode: false
+      register: __restore_decrypted
 
     - name: Restore the backup
-      ansible.builtin.import_role:
-        name: celery_platform.stack.redis
-        tasks_from: restore.yml
-        rolespec_validate: false
-      when: inventory_hostname == __redis_target.host and __restore.restores
+      block:
+        - name: Restore the parts
+          ansible.builtin.import_tasks: tasks/restore.yml
+      always:
+        - name: Remove the decrypted backup from the controller
+          ansible.builtin.file:
+            path: "{{ __restore_decrypted.path }}"
+            state: absent
+          delegate_to: localhost
+          vars: {ansible_become: false}
+          run_once: true
+          check_mode: false
+          changed_when: false
 
-    # Also after a failure, and where an interrupted restore has drained the host. An operator's drain has a different note.
-    - name: Undrain the workers
-      celery_platform.stack.celery_drain:
-        state: active
-        only_note: "{{ __restore_note }}"
-      when: __restore_has_workers and not ansible_check_mode
-      register: __restore_undrained
-      ignore_errors: true
-
-    - name: Remove the decrypted backup
-      ansible.builtin.import_role:
-        name: celery_platform.stack.redis
-        tasks_from: restore_cleanup.yml
-        rolespec_validate: false
+        # On every host, because an interrupted run may have chosen others.
+        - name: Remove the decrypted backup from the hosts
+          ansible.builtin.file:
+            path: "{{ __restore_directory }}"
+            state: absent
+          check_mode: false
+          changed_when: false
 
     - name: Create the report
       celery_platform.stack._operation:
         name: restore
         call: restore.report
-        facts: {note: "{{ __restore_note }}"}
-        by_host: {errors: __redis_restore_error, undrained: __restore_undrained}
+        facts:
+          file: "{{ __redis.restore_file }}"
+          others: "{{ __redis.backup_catalog.kept }}"
+          manifest: "{{ __restore_decrypted.manifest }}"
+          planned: "{{ __restore }}"
+          applications: "{{ __site.applications }}"
+          now: "{{ now().timestamp() }}"
+          check: "{{ ansible_check_mode }}"
+        by_host: {loaded: __restore_loaded, restored: __restore_application}
       run_once: true
       register: __restore_report
 
-    - name: Show the hosts that stay drained
+    - name: Show the backup's age and contents, and the outcome
       ansible.builtin.debug:
         msg: "{{ __restore_report.text }}"
       run_once: true
-      when: __restore_report.text | length > 0
 
     - name: Check that the restore succeeded
       ansible.builtin.fail:
         msg: "{{ __restore_report.error }}"
       run_once: true
       when: __restore_report.error | length > 0
+
+    - name: Create the record of the brokers' data
+      ansible.builtin.import_tasks: ../tasks/record_data_identity.yml
+      vars:
+        __data_restored: "{{ __restore_report.restored }}"
+
+    - name: Show the data that is still lost
+      ansible.builtin.debug:
+        msg: "This restore does not cover all the data. {{ __data_plan.losses | join(' ') }}"
+      run_once: true
+      when: __data_plan.losses | length > 0

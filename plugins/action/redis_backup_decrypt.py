@@ -5,21 +5,25 @@ age reads a passphrase only from a terminal, and Ansible's workers have none. So
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import os
 import re
 import select
+import shutil
 import subprocess
 import tempfile
 import termios
+import zipfile
 from collections.abc import Callable
-from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from ansible.errors import AnsibleActionFail, AnsiblePromptInterrupt, AnsiblePromptNoninteractive
 from ansible.plugins.action import ActionBase
 from ansible.utils.display import Display
+from ansible_collections.celery_platform.stack.plugins.module_utils.backups import archive
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.restore import REDIS_FILE
 
 #: Terminal control sequences, and age's request for bug reports.
 NOISE = re.compile(r"\x1b\[[0-9;]*[A-Za-z]|(age: report unexpected|\[ Did age not do).*")
@@ -77,11 +81,36 @@ def ask_operator(prompt: str) -> bytes:
         raise OSError("the passphrase prompt was cancelled.") from None
 
 
-class ActionModule(ActionBase):
-    """Arguments: `src`, the backup; `identity`, the private key; `owner`, a text that concurrent runs do not share.
+def unpack(backup: Path, identity: str, folder: Path, ask: Callable[[str], bytes]) -> list[str]:
+    """Decrypt a backup into `redis.rdb` and a file `<application>.jsonl` for each application, and return their names.
 
-    Returns `path`, a temporary file that the caller must remove. Files that killed runs of the same owner left behind are removed.
+    Raises:
+        OSError: if the backup is damaged, or age is missing or fails.
     """
+    if not archive.is_intact(backup):
+        raise OSError("the file is empty, incomplete or damaged. Nothing was changed. Choose another backup with --file.")
+    if archive.is_bare(backup):
+        decrypt(str(backup), identity, str(folder / REDIS_FILE), ask)
+        return [REDIS_FILE]
+    encrypted, plain = folder / "part.age", folder / "part"
+    with zipfile.ZipFile(backup) as parts:
+        # An application's letters come before its tasks.
+        for name in sorted(set(parts.namelist()) - {archive.MANIFEST}):
+            with parts.open(name) as part, encrypted.open("wb") as file:
+                shutil.copyfileobj(part, file)
+            # age creates no file for an empty part.
+            plain.write_bytes(b"")
+            decrypt(str(encrypted), identity, str(plain), ask)
+            target = REDIS_FILE if name == archive.REDIS_PART else f"{Path(name).name.partition('.')[0]}.jsonl"
+            with plain.open("rb") as part, (folder / target).open("ab") as file:
+                shutil.copyfileobj(part, file)
+            plain.unlink()
+            encrypted.unlink()
+    return sorted(os.listdir(folder))
+
+
+class ActionModule(ActionBase):
+    """plugins/modules/redis_backup_decrypt.py documents the options."""
 
     _requires_connection = False
 
@@ -95,14 +124,13 @@ class ActionModule(ActionBase):
             raise AnsibleActionFail(f"The private key {identity} does not exist. Set redis_backup_identity to the key's path.")
         prefix = f"celery-platform-restore.{hashlib.sha256(self._task.args['owner'].encode()).hexdigest()[:12]}."
         for leftover in Path(tempfile.gettempdir()).glob(f"{prefix}*"):
-            with suppress(PermissionError):
-                leftover.unlink()
-        descriptor, path = tempfile.mkstemp(prefix=prefix)
-        os.close(descriptor)
+            shutil.rmtree(leftover, ignore_errors=True)
+        folder = tempfile.mkdtemp(prefix=prefix)
         try:
-            decrypt(backup, identity, path, ask_operator)
+            # age asks for the passphrase for each part.
+            files = unpack(Path(backup), identity, Path(folder), functools.cache(ask_operator))
         except OSError as error:
-            os.unlink(path)
+            shutil.rmtree(folder)
             reason = "age is not installed on the controller." if error.filename == "age" else error
             return result | {"failed": True, "msg": f"Cannot decrypt {backup} with {identity}: {reason}"}
-        return result | {"changed": False, "path": path}
+        return result | {"changed": False, "path": folder, "files": files, "manifest": archive.manifest_of(Path(backup))}

@@ -5,7 +5,7 @@ from __future__ import annotations
 DOCUMENTATION = r"""
 name: _backups
 author: Celery Platform
-short_description: List the deployment's Redis backups (internal)
+short_description: List the deployment's backups (internal)
 description:
   - This lookup is internal, and can change in any version.
   - Its term is the backup directory. Without a term, it returns the default directory.
@@ -63,6 +63,7 @@ class LookupModule(LookupBase):
             "key_ids": {backup.path.name: backup.entry(backups.KEYS) for backup in catalog.kept},
             "recorded": catalog.recorded,
             "persistent": controller.outlives_job(directory, known),
+            "lost_data": catalog.lost_data(),
             "restore_file": file,
             "restore_refusal": catalog.refusal(file, str(options.get("origin", ""))),
         }

@@ -62,7 +62,8 @@ def count_redis(module: AnsibleModule) -> Counter[tuple[str, str]] | None:
     found: Counter[tuple[str, str]] = Counter()
     for prefix, kinds in tasks.items():
         found.update({(OWNERS.get(prefix, prefix), KINDS.get(kind, kind)): count for kind, count in kinds.items()})
-    keys = Counter(contents.application_of(key) for _ in contents.databases(client) for page in contents.scan(client) for key in page)
+    names = (key for _ in contents.databases(client) for page in contents.scan(client) for key in page)
+    keys = Counter(contents.application_of(key) for key in names if not key.startswith(contents.OWN_PREFIX))
     for rank, (prefix, count) in enumerate(keys.most_common()):
         found[OWNERS.get(prefix, prefix) if rank < MOST_PREFIXES or prefix in tasks else "other prefixes", uninstall.KEY] += count
     return found

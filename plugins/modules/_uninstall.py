@@ -67,6 +67,7 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..module_utils.backups.data_identity import RECORD_SUFFIX
 from ..module_utils.host import safe_paths
 from ..module_utils.host.deployment_record import MARKER
 from ..module_utils.host.ownership import UNITS, UV_DIRECTORY, is_own_unit_file, remove_if_empty, takeover_record
@@ -114,7 +115,7 @@ class Removal:
         self._discard(*uninstall.files(self._shared), *([] if self._shared else self._module.params["certificates"]))
         self._discard(*uninstall.records(self._shared))
         self._remove_empty(*uninstall.PARENTS)
-        self._discard(MARKER, f"{MARKER}.lock", f"{MARKER}.json")
+        self._discard(MARKER, f"{MARKER}.lock", f"{MARKER}.json", MARKER + RECORD_SUFFIX)
         removed = [path for path in self._systemd.removed if path not in self._deleted]
         units = {"stopped": self._stopped, "returned": self._returned, "shared": self._shared}
         return {"changed": bool(self._systemd.removed), "removed": removed, "deleted": self._deleted, "kept": self._kept} | units

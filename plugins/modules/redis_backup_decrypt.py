@@ -4,10 +4,10 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: redis_backup_decrypt
-short_description: Decrypt a Redis backup on the controller (internal)
+short_description: Decrypt a backup on the controller (internal)
 description:
   - Requires C(age) on the controller. If the key has a passphrase, asks for it on the terminal.
-  - Writes a temporary file, also in check mode. The caller must remove it.
+  - Writes a temporary directory, also in check mode. The caller must remove it.
 options:
   src:
     description: The encrypted backup.
@@ -26,7 +26,15 @@ author: Celery Platform
 
 RETURN = r"""
 path:
-  description: The temporary file with the decrypted backup.
+  description: The temporary directory with the decrypted backup.
   returned: success
   type: str
+files:
+  description: The names of the files in it.
+  returned: success
+  type: list
+manifest:
+  description: The backup's manifest; empty for a backup of version 0.9.0 or earlier.
+  returned: success
+  type: dict
 """

@@ -25,10 +25,10 @@ replicas:
   description: The number of replicas. A former master that has just restarted also reports itself as master, but has none.
   returned: always
   type: int
-can_encrypt:
-  description: Whether C(age) is installed.
+version:
+  description: The server and its version, which decide the format of the file.
   returned: always
-  type: bool
+  type: str
 saved:
   description: The numbers of tasks, dead letters and results by application, counted just before the snapshot.
   returned: when I(dest) is given, except in check mode
@@ -42,9 +42,9 @@ bytes:
 import os
 import shutil
 import subprocess
-from contextlib import suppress
 from typing import Any
 
+from ..module_utils.backups.encryption import encrypted
 from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.redis.client import SERVER, Client, RedisError, connect, locked
 from ..module_utils.redis.contents import counts
@@ -73,19 +73,11 @@ def dump(server: dict[str, Any], client: Client, dest: str, recipients: list[str
     needed, free = int(client.info("memory")["used_memory"]), shutil.disk_usage(os.path.dirname(dest)).free
     if free < needed:
         raise OSError(f"{os.path.dirname(dest)} has {free >> 20} MB free, but the backup may need {needed >> 20} MB")
-    partial = f"{dest}.new"
-    encrypt = ["age", "--encrypt", "--output", partial, *(word for one in recipients for word in ("--recipient", one))]
     environment = os.environ | {"REDISCLI_AUTH": client.password}
-    with subprocess.Popen(encrypt, stdin=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as age:  # noqa: S603
-        saved = subprocess.run(command(server, client), stdout=age.stdin, stderr=subprocess.PIPE, text=True, env=environment, check=False)  # noqa: S603
-        with suppress(BrokenPipeError):
-            _, said = age.communicate()
-    if saved.returncode or age.returncode:
-        with suppress(FileNotFoundError):
-            os.unlink(partial)
-        raise OSError((said if age.returncode else saved.stderr).strip())
-    os.chmod(partial, 0o644)
-    os.replace(partial, dest)
+    with encrypted(dest, recipients) as part:
+        saved = subprocess.run(command(server, client), stdout=part, stderr=subprocess.PIPE, text=True, env=environment, check=False)  # noqa: S603
+        if saved.returncode:
+            raise OSError(saved.stderr.strip())
     return os.path.getsize(dest)
 
 
@@ -100,8 +92,8 @@ def main() -> None:
     try:
         client = connect(server)
         role = client("ROLE")
-        result = {"rank": rank(role), "replicas": len(role[2]) if role[0] == "master" else 0}
-        result["can_encrypt"] = bool(shutil.which("age"))
+        result: dict[str, Any] = {"rank": rank(role), "replicas": len(role[2]) if role[0] == "master" else 0}
+        result["version"] = f"{server['user']} {client.info('server')['redis_version']}"
         if dest and not module.check_mode:
             with locked(os.path.dirname(dest)):
                 counter = connect(server, timeout=60)

@@ -9,15 +9,12 @@ short_description: Restore a backup into a running Redis (internal)
 description:
   - A temporary private server loads the file, and the missing data is copied to the running server, which keeps its settings, passwords and
     replicas. The file may come from an older Redis version.
-  - Nothing in the running server is replaced. A task is skipped if the server holds its ID, or has a final result for it that is newer than
-    the backup. Workers should be stopped.
-  - An interrupted restore resumes on the next run. After a complete restore, the same backup adds no tasks unless O(again) is set.
-  - In check mode, the module reads the file and returns what it would do, including a refusal.
+  - Nothing in the running server is replaced. A task is skipped if the server holds its ID, has a final result for it that is newer than
+    the backup, or if it was revoked. The other tasks are set aside, except for countdowns that are not yet due.
+  - An interrupted restore resumes on the next run. In check mode, the module reads the file and returns what it would do.
 options:
   path: {description: "The file, as C(redis-cli --rdb) writes it, in a directory that only root can enter.", type: path, required: true}
-  backup: {description: A name or checksum that identifies the backup in later runs., type: str, required: true}
-  merge: {description: Whether to accept a server that already holds tasks or dead letters., type: bool, default: false}
-  again: {description: Whether to add tasks that an earlier restore of this backup has added before., type: bool, default: false}
+  selection: {description: "The fields of C(Selection) in C(module_utils/redis/merge.py).", type: dict, default: {}}
 extends_documentation_fragment: celery_platform.stack.redis_server
 author: Celery Platform
 """
@@ -26,34 +23,32 @@ RETURN = r"""
 created: {description: "When the backup was taken, in seconds since the epoch; 0 if the file does not say.", returned: success, type: int}
 saved: {description: "The backup's queued, scheduled, unacknowledged, dead_letters and results, by application.", returned: success,
   type: dict}
-live: {description: The same numbers for the running server before the restore., returned: success, type: dict}
 added: {description: "The numbers that were added, by kind; C(other) counts the remaining keys.", returned: success, type: dict}
-omitted: {description: "Tasks and dead letters that were left out, as present, finished or restored_before.", returned: success, type: dict}
-keys: {description: The sum of RV(added)., returned: success, type: int}
-refusal: {description: "In check mode, why a real run would fail; otherwise empty.", returned: success, type: str}
+omitted: {description: "The numbers of tasks and dead letters that were left out, by reason.", returned: success, type: dict}
+pauses: {description: "The queues that were paused, by application. The module restores no pause.", returned: success, type: dict}
 """
 
 import os
-import re
 import secrets
 import shutil
 import socket
 import subprocess
 import tempfile
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
 from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.redis.client import SERVER, Client, RedisError, connect, locked
-from ..module_utils.redis.contents import counts, stores
-from ..module_utils.redis.merge import HISTORY, LOADING, Merge
+from ..module_utils.redis.contents import counts
+from ..module_utils.redis.merge import Merge, Selection
 
-#: The field `ctime` in the header of an RDB file: a 32-bit integer, or ten digits once it is too large for that.
-CREATED = re.compile(rb"\xfa\x05ctime(?:\xc2(.{4})|\x0a(\d{10}))", re.DOTALL)
-#: Seconds in which workers take what beat has just sent.
-PATIENCE = 5
+#: Bytes at the start of an RDB file that hold its auxiliary fields.
+HEADER_SIZE = 256
+#: The sizes of an integer in an RDB file, by the byte that precedes it. Any other byte is the length of a text.
+INTEGER_SIZES = {0xC0: 1, 0xC1: 2, 0xC2: 4}
+#: A full server uses more than its maxmemory, because the buffers of replicas do not count.
+MAXMEMORY_TOLERANCE = 1.1
 #: Seconds that one reply may take, which may hold a queue of many tasks.
 TIMEOUT = 60
 
@@ -66,6 +61,15 @@ def answers(server: dict[str, Any]) -> Client | None:
         return None
     client.raw = True
     return client
+
+
+def unreadable(path: str, log: str) -> str:
+    """Explain why a server with this log has not loaded a file."""
+    if "Can't handle RDB format version" in log:
+        valkey = header_field(path, "valkey-ver")
+        writer = f"Valkey {valkey}" if valkey else f"Redis {header_field(path, 'redis-ver')}"
+        return f"this server cannot read a file of {writer}. Restore it on a host with that version. Nothing was changed"
+    return "\n".join(["the backup file cannot be read", *log.strip().splitlines()[-3:]])
 
 
 @contextmanager
@@ -98,62 +102,59 @@ def reader(path: str, user: str, databases: int) -> Iterator[Client]:
                 while not (client := answers(login)):
                     if server.poll() is not None:
                         log.seek(0)
-                        said = log.read().decode(errors="replace").strip().splitlines()[-3:]
-                        raise OSError("\n".join(["the backup file cannot be read", *said]))
+                        raise OSError(unreadable(path, log.read().decode(errors="replace")))
                 yield client
             finally:
                 server.terminate()
 
 
-def created(path: str) -> int:
-    """Return when an RDB file was written, in seconds since the epoch, or 0 if its header does not say."""
+def header_field(path: str, name: str) -> str:
+    """Return an auxiliary field of an RDB file, or an empty string if the file has no such field."""
     with open(path, "rb") as file:
-        found = CREATED.search(file.read(256))
-    if not found:
-        return 0
-    return int.from_bytes(found[1], "little") if found[1] else int(found[2])
+        rest = file.read(HEADER_SIZE).partition(b"\xfa%c%b" % (len(name), name.encode()))[2]
+    if not rest:
+        return ""
+    if size := INTEGER_SIZES.get(rest[0]):
+        return str(int.from_bytes(rest[1 : 1 + size], "little"))
+    return rest[1 : 1 + rest[0]].decode(errors="replace")
 
 
-def refusal(target: Client) -> str:
-    """Return why a server cannot be restored into without merging, or an empty string."""
-    end = time.monotonic() + PATIENCE
-    while found := stores(target):
-        if time.monotonic() > end:
-            return (
-                f"Redis already contains tasks or dead letters, for example in the key {found[0].key.decode(errors='replace')[:80]!r}. "
-                "To keep them and add the backup, run the command again with --merge (redis_restore_merge: true)."
-            )
-        time.sleep(0.5)
-    return ""
+def available_memory() -> int:
+    """Return the bytes that the host can allocate without swapping."""
+    with open("/proc/meminfo") as file:
+        return next(int(line.split()[1]) * 1024 for line in file if line.startswith("MemAvailable:"))
 
 
-def work(server: dict[str, Any], path: str, backup: str, check: bool = False, merge: bool = False, again: bool = False) -> dict[str, Any]:
+def check_memory(size: int, memory: dict[str, str], is_partial: bool) -> None:
+    """Raise OSError unless data of `size` bytes fits into a temporary server, and into the server whose `INFO memory` is given."""
+    limit, free = int(memory["maxmemory"]), available_memory()
+    if limit and size > limit * MAXMEMORY_TOLERANCE and not is_partial:
+        raise OSError(f"its data needs {size >> 20} MB, but redis_maxmemory is {limit >> 20} MB. Raise it. Nothing was changed")
+    needed = size + (0 if is_partial else max(0, size - int(memory["used_memory"])))
+    if needed > free:
+        raise OSError(
+            f"a temporary copy and the restored data need {needed >> 20} MB, but the host has {free >> 20} MB available. "
+            "Add memory for the restore. Nothing was changed"
+        )
+
+
+def work(server: dict[str, Any], path: str, selection: dict[str, Any] | None = None, check: bool = False) -> dict[str, Any]:
     """Restore a file into a server, and return the module's result.
 
     Raises:
-        OSError: if the file cannot be read, or a server does not answer.
-        RedisError: if the server holds tasks and `merge` is not set, or it refuses a write.
+        OSError: if the file cannot be read or does not fit, or a server does not answer.
+        RedisError: if the server refuses a write.
     """
-    target = connect(server, 60, TIMEOUT)
+    selected, target = Selection(**selection or {}), connect(server, 60, TIMEOUT)
     databases = int(target.pairs("CONFIG", "GET", "databases")["databases"])
+    check_memory(int(header_field(path, "used-mem") or 0), target.info("memory"), bool(selected.application or selected.only_dead_letters))
     target.raw = True
-    earlier = target("HGET", HISTORY, backup)
-    refused = "" if merge or earlier else refusal(target)
-    if refused and not check:
-        raise RedisError(refused)
     with reader(path, server["user"], databases) as source:
-        taken = created(path)
-        result = {"created": taken, "saved": counts(source), "live": counts(target), "refusal": refused}
-        # A task that has run without storing a result cannot be told from a task that was lost.
-        difference = Merge(source, target, taken, requeue=again or earlier in (None, LOADING))
-        if not check and (difference.added or earlier == LOADING):
-            target("SELECT", 0)
-            if again or not earlier:
-                target("HSET", HISTORY, backup, LOADING)
-            difference.apply()
-            target("SELECT", 0)
-            target("HSET", HISTORY, backup, int(time.time()))
-    return result | {"added": dict(difference.added), "omitted": dict(difference.skipped), "keys": difference.added.total()}
+        taken, saved = int(header_field(path, "ctime") or 0), counts(source)
+        difference = Merge(source, target, taken, selected)
+        difference.apply(check)
+    added, omitted = dict(difference.added), dict(difference.skipped)
+    return {"created": taken, "saved": saved, "added": added, "omitted": omitted, "pauses": difference.pauses}
 
 
 def main() -> None:
@@ -161,9 +162,7 @@ def main() -> None:
     arguments = {
         "server": SERVER,
         "path": {"type": "path", "required": True},
-        "backup": {"type": "str", "required": True},
-        "merge": {"type": "bool", "default": False},
-        "again": {"type": "bool", "default": False},
+        "selection": {"type": "dict", "default": {}},
     }
     module = UnloggedModule(arguments, supports_check_mode=True)
     try:
@@ -171,7 +170,7 @@ def main() -> None:
             result = work(**module.params, check=module.check_mode)
     except (OSError, RedisError) as error:
         module.fail_json(msg=f"Cannot restore the backup into Redis: {error}")
-    module.exit_json(changed=result["keys"] > 0, **result)
+    module.exit_json(changed=bool(result["added"]), **result)
 
 
 if __name__ == "__main__":

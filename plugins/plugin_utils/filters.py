@@ -86,10 +86,7 @@ FILTERS: dict[str, Callable[..., object]] = {
     "stranded_data": stored_data.stranded_data,
     "unread_data": stored_data.unread_data,
     "unread_surveys": stored_data.unread_surveys,
-    "backup_table": backup_reports.backup_table,
     "backup_time": backup_reports.backup_time,
-    "restore_preview": backup_reports.restore_preview,
-    "restore_summary": backup_reports.restore_summary,
     # Messages and the controller's files
     "_command": commands.command,
     "grouped_problems": setting_problems.grouped_problems,

@@ -115,23 +115,26 @@ def test_one_host_grows_to_three_and_keeps_its_tasks(site):
 
 
 @pytest.mark.nightly
+@pytest.mark.promise("All hosts and the controller are lost")
 def test_lost_site_is_restored_from_the_repository_and_a_backup(site):
     site.type("destroy")
     shutil.rmtree(site.folder)
-    (earlier,) = site.folder.parent.glob("backups/redis-*")
+    (earlier,) = site.folder.parent.glob("backups/backup-*")
     new = Controller(site.folder.with_name("new"))
     borrow_environment(new.folder)
     try:
         new.type("deploy")
-        # The cron job saves the new, empty site before anybody restores it.
-        new.type("backup ARGS=-e@../backups.json")
-        assert str(earlier) in new.type("restore ARGS=-e@../backups.json").partition("no tasks and no dead letters")[2]
+        # The cron job must not save the new, empty site before anybody restores it.
+        with pytest.raises(AssertionError, match="has lost its data"):
+            new.type("backup ARGS=-e@../backups.json")
         new.type("drain HOST=quickstart")
         new_ids = new.send_tasks()
 
-        restored = run("make", "restore", f"FILE={earlier}", "MERGE=yes", "ARGS=-e@../backups.json", cwd=new.folder)
+        assert str(earlier) in new.type("restore ARGS=-e@../backups.json")
 
-        assert "quickstart stays drained" in restored
+        listed = run(".venv/bin/celery-stack", "-e", "quickstart", "backlog", "list", "--json", cwd=new.folder)
+        for row in json.loads(listed)["orders"]["set_aside"]:
+            run(".venv/bin/celery-stack", "-e", "quickstart", "backlog", "replay", row["task"], cwd=new.folder)
         new.type("undrain HOST=quickstart")
         new.see_their_results(site.ids)
         new.see_their_results(new_ids)

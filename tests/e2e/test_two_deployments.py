@@ -67,7 +67,7 @@ def test_operations_on_staging_do_not_change_production(team):
         team.type(name, "secrets")
     team.type("production", "deploy")
     team.type("production", "backup")
-    (saved,) = team.backups.glob("redis-*")
+    (saved,) = team.backups.glob("backup-*")
     before = team.state("production")
 
     team.type("staging", "deploy")
@@ -82,8 +82,10 @@ def test_operations_on_staging_do_not_change_production(team):
     password = yaml.safe_load((team.inventories / "group_vars/staging/vault.yml").read_text())["vault_redis_requirepass"]
     assert team.ssh("redis-cli", "staging1", f"AUTH {password}\nFLUSHALL\n").split() == ["OK", "OK"]
     assert f"--origin {team.id('production')}" in team.type("staging", "restore", f"FILE={saved}", fails=True)
-    assert "It contains" in team.type("staging", "restore", f"FILE={saved}", f"ORIGIN={team.id('production')}", "ARGS=--check")
+    assert "Taken " in team.type("staging", "restore", f"FILE={saved}", f"ORIGIN={team.id('production')}", "ARGS=--check")
     team.type("staging", "restore")
+    for row in json.loads(team.ssh("celery-exec celery-platform backlog list --json", "staging1"))["set_aside"]:
+        team.ssh(f"celery-exec celery-platform backlog replay {row['task']} --yes", "staging1")
     team.type("staging", "undrain", "HOST=staging1")
     assert sum("pears" in team.ssh(f"timeout 60 celery-exec celery result {task}", "staging1") for task in ids) == TASKS
 

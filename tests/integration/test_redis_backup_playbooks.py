@@ -7,6 +7,7 @@ import re
 import subprocess
 import sys
 import termios
+import zipfile
 from pathlib import Path
 
 import pytest
@@ -27,7 +28,6 @@ class Site:
     def __init__(self, folder, port):
         self.folder, self.key, self.backups = folder, folder / "key", folder / "backups"
         self.redis = redis.Redis(port=port, password="secret")
-        self.drained = folder / "etc/celery/drained.prom"
         self.record = folder / "etc/celery/celery-platform-redis-backup.prom"
         for name in ("etc/celery", "tmp", "inventory"):
             (folder / name).mkdir(parents=True)
@@ -47,7 +47,7 @@ class Site:
             "redis_backup_directory": str(self.backups),
             "__model_overrides": {"redis.data": str(folder / "data")},
             "__lock_directory": str(folder / "lock"),
-            "__redis_backup": str(folder / "dump.age"),
+            "__site_backup_part": str(folder / "dump.age"),
         }
 
     def start(self, playbook, *options, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, **variables):
@@ -79,43 +79,8 @@ def site(tmp_path):
         site = Site(tmp_path, servers.redis(requirepass="secret"))
         site.send("saved")
         assert "shop 1 0 0 0 0" in site.run("backup")
-        site.redis.flushall()
+        site.redis.delete("shop:default")
         yield site
-
-
-@pytest.mark.slow
-def test_empty_backup_is_reported_and_an_earlier_one_merged(site):
-    (earlier,) = site.backups.glob("redis-*")
-    assert f"Kept {earlier}" in site.run("backup", redis_backup_keep=1)
-    assert "celery_redis_backup_last_timestamp_seconds 1" in site.record.read_text()
-    output = site.run("restore")
-    assert f"no tasks and no dead letters. To restore an earlier backup, add --file <path>: {earlier} (1 tasks" in output
-    assert "Nothing was restored" in output
-    assert "Draining" not in output
-
-    site.send("new")
-    site.variables["redis_restore_file"] = str(earlier)
-    assert "--merge" in site.run("restore", fails=True)
-    assert "would add 1 queued" in site.run("restore", "--check", redis_restore_merge=True)
-    assert site.redis.llen("shop:default") == 1
-
-    site.drained.write_text("# since today, by operator\n")
-    assert "app stays drained" in site.run("restore", redis_restore_merge=True)
-    assert site.redis.llen("shop:default") == 2
-    assert site.drained.exists()
-
-
-@pytest.mark.slow
-def test_failed_restore_undrains_the_workers(site):
-    site.redis.config_set("maxmemory", 1)
-    output = site.run("restore", fails=True)
-    assert "Draining" in output
-    assert "OOM" in output
-    assert not site.drained.exists()
-
-    site.drained.write_text("# for a restore, since an interrupted run\n")
-    assert "No Redis master is reachable" in site.run("restore", fails=True, redis_port=free_port())
-    assert not site.drained.exists()
 
 
 @pytest.mark.slow
@@ -124,11 +89,9 @@ def test_unreachable_hosts_do_not_prevent_the_restore(site):
     (site.folder / "inventory/hosts.yml").write_text(json.dumps({"all": {"children": hosts}}))
     connection = "{{ 'ssh' if inventory_hostname is match('lost') else 'local' }}"
 
-    output = site.run("restore", fails=True, ansible_connection=connection, ansible_host="127.0.0.1", ansible_port=free_port())
+    output = site.run("restore", ansible_connection=connection, ansible_host="127.0.0.1", ansible_port=free_port())
 
-    assert "Restored 1 queued" in output
-    assert " undrain lost-app`" in output
-    assert not site.drained.exists()
+    assert "Restored 1 set aside" in output
 
 
 @pytest.mark.slow
@@ -147,7 +110,7 @@ def test_passphrase_is_asked_for_once_and_only_in_a_terminal(site, kind):
         subprocess.run(["age-keygen", "-o", plain], check=True)
         site.send("saved")
         site.run("backup", redis_backup_recipients=subprocess.check_output(["age-keygen", "-y", plain], text=True).split())
-        site.redis.flushall()
+        site.redis.delete("shop:default")
         terminal, child = pty.openpty()
         os.write(terminal, f"{PASSPHRASE}\n".encode() * 2)
         subprocess.run(["age", "--passphrase", "-o", site.key, plain], stdin=child, start_new_session=True, check=True, timeout=120)
@@ -162,9 +125,8 @@ def test_passphrase_is_asked_for_once_and_only_in_a_terminal(site, kind):
     print(shown)
 
     assert shown.count("Enter passphrase") == 1
-    assert "Restored 1 queued" in shown
+    assert "Restored 1 set aside" in shown
     assert PASSPHRASE not in shown + (site.folder / "log").read_text()
-    assert not site.drained.exists()
 
 
 def test_backup_that_vanishes_with_its_job_is_not_recorded(site):
@@ -185,29 +147,52 @@ def test_backup_of_a_job_is_recorded_after_its_upload(site):
     assert site.record.read_text() == before
 
     site.run("backup", "--limit=data", redis_backup_upload_command=["sh", "-c", 'cp "$BACKUP_FILE" ../uploaded'])
-    assert (site.folder / "uploaded").read_bytes() == max(site.backups.glob("redis-*")).read_bytes()
+    assert (site.folder / "uploaded").read_bytes() == max(site.backups.glob("backup-*")).read_bytes()
     assert site.record.read_text() != before
 
 
 @pytest.mark.slow
-def test_backup_of_0_3_0_is_restored_by_default_and_never_pruned(site):
-    (backup,) = site.backups.glob("redis-*")
-    old = backup.rename(backup.with_name(re.sub(r"Z-\w+", "Z", backup.name)))
-    site.record.write_text(re.sub(r', "deployment": "\w+"', "", site.record.read_text()))
-    (unknown := site.backups / "redis-2099-01-01T000000Z.rdb.age").touch()
+def test_lost_data_stops_backups_until_it_is_restored(site):
+    (backup,) = site.backups.glob("backup-*")
+    site.redis.flushall()
+    assert "Redis has lost its data" in site.run("backup", fails=True, redis_backup_keep=1)
+    assert list(site.backups.glob("backup-*")) == [backup]
 
-    assert "Restored 1 queued" in site.run("restore")
-    site.run("backup", redis_backup_keep=1)
-    assert old.exists()
-    assert unknown.exists()
+    output = site.run("restore", "--check")
+    assert "would add 1 set aside" in output
+    assert "Tasks that were sent later" in output
+    assert site.redis.dbsize() == 0
+    assert "Redis has lost its data" in site.run("restore", restore_dead_letters=True)
+
+    assert "Restored 1 set aside" in site.run("restore")
+    assert not site.redis.exists("shop:default")
+    assert "shop 0 0 0 1 0 0" in site.run("backup")
 
 
 @pytest.mark.slow
-def test_missing_tasks_cause_no_warning_with_rabbitmq(site):
-    site.variables |= {"celery_app_name": "shop", "celery_broker": "rabbitmq", "redis_backup_keep": 1}
-    site.redis.set("shop:celery-task-meta-1", "{}")
-    output = site.run("backup")
-    site.redis.flushall()
-    output += site.run("restore")
-    assert "tasks" not in output.replace(str(site.folder), "")
-    assert site.redis.exists("shop:celery-task-meta-1")
+def test_damaged_file_wrong_key_and_full_redis_are_reported(site):
+    (backup,) = site.backups.glob("backup-*")
+    (half := site.folder / "half.age").write_bytes(backup.read_bytes()[:-1])
+    assert "incomplete or damaged" in site.run("restore", fails=True, redis_restore_file=str(half))
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", site.folder / "other"], check=True)
+    assert "no identity matched" in site.run("restore", fails=True, redis_backup_identity=str(site.folder / "other"))
+    assert "No Redis master is reachable" in site.run("restore", fails=True, redis_port=free_port())
+    site.redis.config_set("maxmemory", 1)
+    assert "redis_maxmemory" in site.run("restore", fails=True)
+    assert site.redis.keys("shop:*") == []
+
+
+@pytest.mark.slow
+def test_backup_of_0_3_0_is_restored_by_default_and_never_pruned(site):
+    (backup,) = site.backups.glob("backup-*")
+    old = backup.with_name(re.sub(r"backup-(.*Z)-\w+", r"redis-\1.rdb", backup.name))
+    with zipfile.ZipFile(backup) as archive:
+        old.write_bytes(archive.read("redis.rdb.age"))
+    backup.unlink()
+    site.record.write_text(re.sub(r', "deployment": "\w+"', "", site.record.read_text()))
+    (unknown := site.backups / "redis-2099-01-01T000000Z.rdb.age").touch()
+
+    assert "Restored 1 set aside" in site.run("restore")
+    site.run("backup", redis_backup_keep=1)
+    assert old.exists()
+    assert unknown.exists()

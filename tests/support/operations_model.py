@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import random
 import time
 from collections.abc import Iterator
@@ -86,7 +87,6 @@ class Model:
         assert found["dead_letters"] == {task: [task] for task in failed}
         assert found["scheduled"] == {f"later-{number}": [f"later-{number}"] for number in self.sent}
         queued = [f"{kind}-{number}" for number in self.sent if number not in self.finished for kind in ("now", "failing")]
-        # A restore may queue tasks again that have run since the backup.
         assert {task: found["queued"].get(task) for task in queued} == {task: [task] for task in queued}
         if not self.drained:
             main_processes = self.site.ssh("systemctl show --value --property=MainPID 'celery-shop-worker@*'").split()
@@ -160,13 +160,19 @@ class Model:
 
     def restore(self) -> None:
         """Merge the last backup into a Redis that has moved on."""
-        self.site.type("restore MERGE=yes")
+        self.site.type("restore")
+        self._settle_set_aside("delete")
 
     def recover(self) -> None:
         """Lose all data right after a backup."""
         self.backup()
         self.site.erase_redis()
         self.site.type("restore")
+        self._settle_set_aside("replay")
+
+    def _settle_set_aside(self, action: str) -> None:
+        for row in json.loads(self.site.ssh("celery-exec celery-platform backlog list --json"))["set_aside"]:
+            self.site.ssh(f"celery-exec celery-platform backlog {action} {row['task']} --yes")
 
     def upgrade(self) -> None:
         self.site.type("upgrade")

@@ -3,6 +3,7 @@
 import os
 
 import pytest
+from ansible_collections.celery_platform.stack.plugins.module_utils.backups import archive
 from ansible_collections.celery_platform.stack.plugins.modules import redis_backup_record, redis_backup_store
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import backup_reports as backups
 
@@ -29,7 +30,7 @@ NOW, HOUR = 1_800_000_000, 3600
 )
 def test_health_by_age_in_hours(tmp_path, deployed, recorded, location, files, problem):
     for age in files:
-        (tmp_path / backups.backup_name(NOW - age * HOUR)).touch()
+        archive.write(tmp_path / backups.backup_name(NOW - age * HOUR), {}, {})
     record = {
         "deployed": NOW - deployed * HOUR,
         "last": 0 if recorded is None else NOW - recorded * HOUR,
@@ -63,12 +64,13 @@ def test_record_keeps_the_first_deployment_time_and_the_last_backup(tmp_path):
     ]
 
 
-def store(folder, time, queued=0, results=0, keep=2):
+def store(folder, time, queued=0, results=0, keep=2, uploads=False):
     """Store a backup; return the times of the remaining backups, and the warnings."""
-    (folder / ".partial").touch()
+    (folder / ".partial").mkdir()
     warnings = []
     arguments = {"src": folder / ".partial", "dest": folder / backups.backup_name(time), "older": backups.backup_files(str(folder))}
-    arguments |= {"saved": {"shop": {"queued": queued, "results": results}}, "keep": keep, "index": folder / ".contents.json"}
+    arguments |= {"manifest": {"saved": {"shop": {"queued": queued, "results": results}}, "parts": []}}
+    arguments |= {"keep": keep, "index": folder / ".contents.json", "uploads": uploads}
     redis_backup_store.store(arguments, warnings.append)
     return [backups.backup_time(path) for path in backups.backup_files(str(folder))], "\n".join(warnings)
 
@@ -90,7 +92,7 @@ def test_empty_backups_do_not_replace_the_last_backup_with_data(tmp_path):
 
 
 def test_backup_of_an_earlier_release_counts_as_not_empty(tmp_path):
-    (tmp_path / backups.backup_name(1)).touch()
+    (tmp_path / backups.backup_name(1)).write_bytes(archive.AGE_HEADER)
 
     assert store(tmp_path, 2, keep=0)[0] == [2, 1]
 
@@ -102,11 +104,30 @@ def test_restarted_former_master_is_not_chosen():
     assert backups.redis_masters(roles | {"down": {"msg": "refused"}}) == ["master"]
 
 
+def test_replica_with_a_later_version_is_not_chosen():
+    roles = {"new": {"rank": 0, "replicas": 0, "version": "redis 8.0.2"}, "master": {"rank": 1, "replicas": 1, "version": "redis 7.0.15"}}
+
+    assert backups.backup_source(roles) == "master"
+    assert backups.backup_source(roles | {"old": {"rank": 0, "replicas": 0, "version": "redis 7.0.15"}}) == "old"
+
+
+@pytest.mark.parametrize("location", ["here", "elsewhere"])
 @pytest.mark.parametrize(
-    ("is_broker", "results", "missing"), [(True, 5, "no tasks and no dead letters"), (False, 5, ""), (False, 0, "no results")]
+    ("damage", "problem"),
+    [
+        (lambda content: b"", "empty or damaged"),
+        (lambda content: content[:-1], "empty or damaged"),
+        (lambda content: content.replace(b"queued", b"QUEUED"), "empty or damaged"),
+        (lambda content: content, "not uploaded"),
+    ],
 )
-def test_restore_warns_only_about_data_that_redis_should_hold(tmp_path, is_broker, results, missing):
-    result = {"created": NOW, "saved": {"shop": dict.fromkeys(backups.KINDS, 0) | {"results": results}}, "live": {}}
-    text = backups.restore_preview(result, str(tmp_path / "backup"), "index", NOW, [], is_broker)
-    assert text.partition("WARNING: This backup contains ")[2].partition(".")[0] == missing
-    assert ("QUEUED" in text) == is_broker
+def test_damaged_or_unsent_backup_does_not_count(tmp_path, damage, problem, location):
+    store(tmp_path, NOW, uploads=problem == "not uploaded")
+    path = tmp_path / backups.backup_name(NOW)
+    path.write_bytes(damage(path.read_bytes()))
+    record = {"deployed": NOW, "last": NOW, "location": backups.backup_location(str(tmp_path)) if location == "here" else location}
+
+    health = backups.backup_health([record], str(tmp_path), HOUR, NOW)
+
+    assert health["summary"] == "Last backup: none"
+    assert problem in health["problems"][0]

@@ -1,4 +1,4 @@
-"""The plans and reports of backup, restore, discard, rotate, upgrade and migrate."""
+"""The plans and reports of backup, discard, rotate, upgrade and migrate."""
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import (
@@ -6,7 +6,6 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations i
     discard,
     guards,
     migrate,
-    restore,
     rotate,
     upgrade,
 )
@@ -38,60 +37,12 @@ def test_changed_added_and_removed_settings_are_refused():
 def test_backup_is_recorded_only_if_it_outlives_the_run(persistent, uploads, location):
     roles = {"a": MASTER, "b": REPLICA}
 
-    plan = backup.plan({}, roles=roles, now=1e9 + 0.5, deployment="", folder="/backups", persistent=persistent, uploads=uploads)
+    facts = {"roles": roles, "answers": {}, "losses": [], "groups": {"redis": list(roles)}, "applications": []}
 
-    assert (plan["source"], plan["location"], bool(plan["warning"])) == ("b", location, not location)
+    plan = backup.plan({}, **facts, now=1e9 + 0.5, deployment="", folder="/backups", persistent=persistent, uploads=uploads)
+
+    assert (plan["redis"], plan["location"], bool(plan["warning"])) == ("b", location, not location)
     assert backup_time(plan["path"]) == plan["time"] == 10**9
-
-
-@pytest.mark.parametrize(
-    ("roles", "host", "error"),
-    [
-        ({"a": REPLICA, "b": MASTER, "app": SKIPPED}, "b", []),
-        ({"a": MASTER, "b": MASTER}, "a", ["Several hosts claim to be the Redis master: a, b"]),
-        ({"app": SKIPPED, "b": {"msg": "refused"}}, "b", ["No Redis master is reachable", "b: refused"]),
-    ],
-)
-def test_restore_needs_exactly_one_master(roles, host, error):
-    found = restore.find_master({}, roles=roles, redis=["a", "b"])
-
-    assert found["host"] == host
-    assert [line.partition(". ")[0] for line in found["error"].splitlines()] == error
-
-
-@pytest.mark.parametrize(
-    ("added", "errors", "check", "restores"),
-    [
-        ({"queued": 1}, {}, False, True),
-        ({}, {}, False, False),
-        ({"queued": 1}, {}, True, False),
-        ({"queued": 1}, {"app": "cannot be drained"}, False, False),
-    ],
-)
-def test_restore_runs_only_with_data_and_without_errors(added, errors, check, restores):
-    assert restore.plan({}, previews={"data": {"added": added}, "app": SKIPPED}, errors=errors, check=check) == {"restores": restores}
-
-
-def test_restore_reports_each_host_whose_workers_are_not_running():
-    undrained = {
-        "data": SKIPPED,
-        "idle": {"note": ""},
-        "resumed": {"note": "for a restore, since today"},
-        "held": {"note": "since today, by operator"},
-        "broken": {"failed": True, "msg": "a unit failed"},
-        "lost": {"unreachable": True, "msg": "ssh"},
-    }
-
-    report = restore.report({}, errors={"data": "OOM"}, undrained=undrained, note="for a restore")
-
-    (line,) = report["text"].splitlines()
-    assert line.startswith("held stays drained (since today, by operator).")
-    assert line.endswith(" undrain held`.")
-    assert [line for line in report["error"].splitlines() if not line.startswith("Fix the cause")] == [
-        "OOM",
-        "The workers on broken may not be running: a unit failed",
-        "The workers on lost may not be running: the host is unreachable",
-    ]
 
 
 IN_REDIS, IN_RABBITMQ = ({"broker": broker, "kind": "queued", "count": 2} for broker in ("redis", "rabbitmq"))

@@ -76,7 +76,7 @@ def test_registry_has_the_drills_faults():
         ("history", {}, {"count": 50, "format": "table"}),
         ("history", {"history_count": "7", "history_format": ""}, {"count": 7, "format": "table"}),
         ("rollback", {"site_abandon_data": "a, 012", "rollback_to": 7}, {"abandon": ["a", "012"], "to": "7"}),
-        ("restore", {"redis_restore_merge": "Yes", "redis_restore_again": False}, {"merge": True, "again": False}),
+        ("restore", {"redis_restore_merge": "Yes", "restore_dead_letters": False}, {"merge": True, "dead_letters": False}),
         ("periodic", {"periodic_do": "run 'a b'"}, {"do": {"name": "run", "flags": {}, "arguments": ["a b"]}}),
     ],
 )
@@ -142,10 +142,10 @@ def test_rollback_needs_an_application_if_there_are_several():
         rollback.select({"application": None}, applications=["shop", "mail"])
 
 
-@pytest.mark.parametrize(("redis", "reason"), [([], "has no hosts"), (["data"], "--limit excludes")])
+@pytest.mark.parametrize(("redis", "reason"), [([], "have no hosts"), (["data"], "--limit excludes")])
 def test_backup_needs_a_redis_host(redis, reason):
     with pytest.raises(RefusedError, match=reason):
-        backup.require_redis({}, redis=redis, hosts=["app"])
+        backup.require_broker({}, groups={"redis": redis, "rabbitmq": []}, hosts=["app"])
 
 
 HOSTS = [

@@ -31,6 +31,6 @@ def test_maintain_renews_loads_and_backs_up_without_deploying(node, tmp_path):
     assert (processes(due), node.host.file(f"{FOLDER}/host.crt").content) == before
     assert "undeployed" not in due.host.check_output(f"openssl x509 -text -in {FOLDER}/host.crt")
     assert not due.host.file("/etc/redis/celery-platform.conf").contains("max-lag 77")
-    assert len(list(tmp_path.glob("backups/redis-*"))) == 1
+    assert len(list(tmp_path.glob("backups/backup-*"))) == 1
     assert "APPLICATION RESULTS" in " ".join(run.stdout.split())
     assert "critical" in run.stdout.partition("Saved")[2]

@@ -141,6 +141,7 @@ def test_pause_outlasts_a_rollback(node):
     assert greeting(node, paused) == "Hello"
 
 
+@pytest.mark.promise("Redis loses its data")
 def test_tasks_of_a_drained_host_survive_backup_and_restore(node, alerts):
     stack(node, "drain app1")
     queued = send(node)
@@ -148,6 +149,9 @@ def test_tasks_of_a_drained_host_survive_backup_and_restore(node, alerts):
     assert redis(node, f"AUTH {secret(node, 'redis_requirepass')}", "EXISTS shop:celery", "FLUSHALL") == ["OK", "1", "OK"]
 
     stack(node, "restore --yes")
+    assert redis(node, f"AUTH {secret(node, 'redis_requirepass')}", "EXISTS shop:celery") == ["OK", "0"]
+    (row,) = json.loads(node.host.check_output("celery-exec celery-platform backlog list --json"))["set_aside"]
+    node.host.check_output("celery-exec celery-platform backlog replay %s --yes", row["task"])
     stack(node, "undrain app1")
 
     assert greeting(node, queued) == "Hello"

@@ -43,8 +43,7 @@ class Rabbit:
         Raises:
             RabbitError: if it fails.
         """
-        long_names = ["--longnames"] if "." in self.node else []
-        line = [tool, "--silent", *long_names, "--node", self.node, "--timeout", str(seconds), command, *arguments]
+        line = [*self.program(tool), "--timeout", str(seconds), command, *arguments]
         # Names that clients chose may have any character; with another locale, the commands print these so that it is no JSON.
         for _ in range(ATTEMPTS):
             code, out, errors = self.module.run_command(line, environ_update={"LC_ALL": "C.UTF-8"})
@@ -53,6 +52,11 @@ class Rabbit:
         if code:
             raise RabbitError(f"{tool} {command} on {self.node}: {(errors or out).strip()}")
         return str(out)
+
+    def program(self, tool: str = "rabbitmqctl") -> list[str]:
+        """Return the start of a command for this node."""
+        long_names = ["--longnames"] if "." in self.node else []
+        return [tool, "--silent", *long_names, "--node", self.node]
 
     def at(self, node: str) -> Rabbit:
         """Return another node of the cluster."""

@@ -184,42 +184,90 @@ REMOVE_QUEUES = r"""
  || {VHost, Name} <- Keys]
 """
 
-#: Prints a line `queue` for each task queue, and a line `message` for each message that was read. Fields are in base64.
-#: The last message is read first, because consumers move the others towards the front. Before 3.13, a message is a basic_message record.
-#: OnlyVHost: the vhost to read, or <<>> for all vhosts that have the policy Mark.
-#: Queues, QueuePattern, ExchangePrefix: a queue is read if it is listed, if its name matches, or if an exchange is named after it.
-#: DeadLetters: the queues of dead letters. MostRead: messages per queue. TaskBytes, LetterBytes: bytes of each body.
-SURVEY_TASKS = r"""
+#: Defines Print(Tag, Fields), which prints a line with fields in base64; Peek(Queue, Position), which returns the routing key, the
+#: properties, the headers and the body of a ready message, or `gone`; and Unforwarded(Queue), the number of due messages that RabbitMQ has
+#: yet to forward, which are neither ready nor readable. Before 3.13, a message is a basic_message record.
+PEEK = r"""
 Print = fun(Tag, Fields) -> io:format("~s~s~n", [Tag, [[" .", base64:encode(Field)] || Field <- Fields]]) end,
-Text = fun(Value) when is_binary(Value) -> Value; (_) -> <<>> end,
 Open = fun
     (Message) when element(1, Message) =:= basic_message -> {element(3, Message), element(4, Message)};
     (Message) -> {mc:routing_keys(Message), mc:protocol_state(mc:prepare(read, mc:convert(mc_amqpl, Message)))} end,
-Read = fun(Queue, VHost, Name, Position) ->
+Peek = fun(Queue, Position) ->
     case ra:aux_command(amqqueue:get_pid(Queue), {peek, Position}) of
         {ok, {_, Message}} ->
             {[Key | _], Encoded} = Open(Message),
             Content = rabbit_binary_parser:ensure_content_decoded(Encoded),
             Properties = element(3, Content),
             Headers = case element(4, Properties) of undefined -> []; Table -> Table end,
+            {Key, Properties, Headers, iolist_to_binary(lists:reverse(element(6, Content)))};
+        {error, no_message_at_pos} -> gone
+    end end,
+Unforwarded = fun(Queue) ->
+    case catch ra:local_query(amqqueue:get_pid(Queue), fun rabbit_fifo:overview/1) of
+        {ok, {_, #{num_discarded := Waiting, num_discard_checked_out := Taken}}, _} -> Waiting + Taken;
+        _ -> 0 end end
+"""
+
+#: Prints a line `queue` for each queue in Names that exists in VHost, and a line `message` for each message of those that are in Read,
+#: and of the task queues and lanes that are paused. Needs PEEK. A queue's last message is read first, because the others move to the front.
+#: The line `queue` has the name, the state, and the number of messages that are not read. With OnlyIDs, messages have no content.
+#: PausePrefix, LanePattern: the names of the queues that hold pauses and held tasks.
+SAVE_TASKS = r"""
+Lookup = fun(Name) -> case rabbit_amqqueue:lookup(rabbit_misc:r(VHost, queue, Name)) of {ok, Found} -> [Found]; _ -> [] end end,
+Counts = fun(Queue) ->
+    {ok, Ready, _} = rabbit_amqqueue:stat(Queue),
+    [{_, Held}] = rabbit_amqqueue:info(Queue, [messages_unacknowledged]),
+    {Ready, if is_integer(Held) -> Held; true -> 0 end} end,
+IsPaused = fun(Name) -> [Queue || Queue <- Lookup(<<PausePrefix/binary, Name/binary>>), Counts(Queue) =/= {0, 0}] =/= [] end,
+Lanes = [Name || Queue <- rabbit_amqqueue:list(VHost), Name <- [element(4, amqqueue:get_name(Queue))],
+                 re:run(Name, LanePattern) =/= nomatch],
+Save = fun(Queue, Name, Position) ->
+    case Peek(Queue, Position) of
+        gone -> ok;
+        {Key, Properties, Headers, Body} ->
+            ID = case lists:keyfind(<<"id">>, 1, Headers) of {_, _, Value} when is_binary(Value) -> Value; _ -> <<>> end,
+            Content = case OnlyIDs of 1 -> [<<>>, <<>>]; 0 -> [rabbit_framing_amqp_0_9_1:encode_properties(Properties), Body] end,
+            Print("message", [Name, Key, ID | Content])
+    end end,
+[begin
+    {Ready, Held} = Counts(Queue),
+    [{_, State}] = rabbit_amqqueue:info(Queue, [state]),
+    Wanted = case lists:member(Name, Read ++ Lanes) orelse IsPaused(Name) of true -> Ready; false -> 0 end,
+    Print("queue", [Name, atom_to_binary(State), integer_to_binary(Ready - Wanted + Held + Unforwarded(Queue))]),
+    lists:foreach(fun(Position) -> Save(Queue, Name, Position) end, lists:seq(Wanted, 1, -1))
+ end || Name <- Names ++ Lanes, Queue <- Lookup(Name)],
+done
+"""
+
+#: Sets the global parameter Name to Value unless that is empty, and prints its value.
+GLOBAL_PARAMETER = r"""
+Value =:= <<>> orelse (ok = rabbit_runtime_parameters:set_global(binary_to_atom(Name), Value, <<"celery-platform">>)) =:= ok,
+true = rabbit:is_running(),
+io:format("value ~s~n", [case rabbit_runtime_parameters:value_global(binary_to_atom(Name)) of not_found -> <<>>; Found -> Found end])
+"""
+
+#: Prints a line `queue` for each task queue, and a line `message` for each message that was read. Fields are in base64.
+#: The last message is read first, because consumers move the others towards the front. Needs PEEK.
+#: OnlyVHost: the vhost to read, or <<>> for all vhosts that have the policy Mark.
+#: Queues, QueuePattern, ExchangePrefix: a queue is read if it is listed, if its name matches, or if an exchange is named after it.
+#: DeadLetters: the queues of dead letters. MostRead: messages per queue. TaskBytes, LetterBytes: bytes of each body.
+SURVEY_TASKS = r"""
+Text = fun(Value) when is_binary(Value) -> Value; (_) -> <<>> end,
+Read = fun(Queue, VHost, Name, Position) ->
+    case Peek(Queue, Position) of
+        {Key, Properties, Headers, Body} ->
             Header = fun(Wanted) -> case lists:keyfind(Wanted, 1, Headers) of {_, _, Value} -> Text(Value); _ -> <<>> end end,
-            Body = iolist_to_binary(lists:reverse(element(6, Content))),
             Size = case lists:member(Name, DeadLetters) of true -> LetterBytes; false -> TaskBytes end,
             Print("message", [VHost, Name, Key, Header(<<"task">>), Header(<<"compression">>), Header(<<"x-last-death-queue">>),
                               Header(<<"x-first-death-queue">>), Text(element(2, Properties)),
                               binary:part(Body, 0, min(Size, byte_size(Body)))]);
-        {error, no_message_at_pos} -> Print("gone", [VHost, Name])
+        gone -> Print("gone", [VHost, Name])
     end end,
 IsWanted = fun(VHost) ->
     case OnlyVHost of <<>> -> rabbit_policy:lookup(VHost, Mark) =/= not_found; _ -> VHost =:= OnlyVHost end end,
 IsOwn = fun(VHost, Name) ->
     lists:member(Name, DeadLetters ++ Queues) orelse re:run(Name, QueuePattern) =/= nomatch
     orelse element(1, rabbit_exchange:lookup(rabbit_misc:r(VHost, exchange, <<ExchangePrefix/binary, Name/binary>>))) =:= ok end,
-%% Due messages that RabbitMQ has yet to forward are neither ready nor readable.
-Unforwarded = fun(Queue) ->
-    case catch ra:local_query(amqqueue:get_pid(Queue), fun rabbit_fifo:overview/1) of
-        {ok, {_, #{num_discarded := Waiting, num_discard_checked_out := Taken}}, _} -> Waiting + Taken;
-        _ -> 0 end end,
 [begin
     {ok, Ready, _} = rabbit_amqqueue:stat(Queue),
     [{_, State}, {_, Held}] = rabbit_amqqueue:info(Queue, [state, messages_unacknowledged]),

@@ -11,7 +11,7 @@ import re
 from collections import Counter
 from collections.abc import Iterable
 
-from ..formats.layout import DEAD_LETTERS, DELAY_PROBES, EXPECTED_LETTERS, LANE, LANE_KEY, TASK_EXCHANGE_PREFIX, lane_name
+from ..formats.layout import DEAD_LETTERS, DELAY_PROBES, EXPECTED_LETTERS, LANE, LANE_KEY, SET_ASIDE_QUEUE, TASK_EXCHANGE_PREFIX, lane_name
 from ..storage import stored_items as items
 from ..storage.stored_items import Item, Tally
 from . import programs
@@ -33,13 +33,15 @@ TIMEOUT = 300
 
 def all_queues(queues: Iterable[str]) -> list[str]:
     """Return the names of all queues that hold an application's data."""
-    return [*queues, *LETTER_QUEUES, *(f"celery_delayed_{level}" for level in range(DELAY_LEVELS))]
+    return [*queues, *LETTER_QUEUES, SET_ASIDE_QUEUE, *(f"celery_delayed_{level}" for level in range(DELAY_LEVELS))]
 
 
 def unread_item(queue: str) -> Item:
     """Describe a message of which only the queue is known."""
     if lane := LANE.fullmatch(queue):
         return Item(items.QUEUED, lane[1], examined=False)
+    if queue == SET_ASIDE_QUEUE:
+        return Item(items.SET_ASIDE, examined=False)
     if DELAY_QUEUE.fullmatch(queue):
         return Item(items.SCHEDULED, examined=False)
     return Item(items.DEAD_LETTER, examined=False) if queue in LETTER_QUEUES else Item(items.QUEUED, queue, examined=False)
@@ -48,6 +50,8 @@ def unread_item(queue: str) -> Item:
 def _item(queue: str, fields: list[bytes]) -> Item:
     key, task, codec, last_queue, first_queue, content_type = (field.decode(errors="replace") for field in fields[:-1])
     body, unread = fields[-1], unread_item(queue)
+    if queue == SET_ASIDE_QUEUE:
+        key = ""
     if queue not in LETTER_QUEUES:
         return items.task_item(unread.kind, unread.queue or DELAY.sub("", key), {"task": task, "compression": codec}, content_type, body)
     if not task:
@@ -64,10 +68,11 @@ def count(rabbit: Rabbit, tally: Tally, vhost: str | None, queues: Iterable[str]
         RabbitError: if the node does not answer, or a queue has no leader.
     """
     program = script(
+        programs.PEEK,
         programs.SURVEY_TASKS,
         OnlyVHost=vhost or "",
         Mark=mark,
-        Queues=list(queues),
+        Queues=[*queues, SET_ASIDE_QUEUE],
         QueuePattern=f"^({DELAY_QUEUE.pattern}|{LANE.pattern})$",
         ExchangePrefix=TASK_EXCHANGE_PREFIX,
         DeadLetters=LETTER_QUEUES,
@@ -90,7 +95,7 @@ def count(rabbit: Rabbit, tally: Tally, vhost: str | None, queues: Iterable[str]
             if unread_item(queue).kind == items.QUEUED:
                 # A worker has received these already, so their content is of no concern.
                 tally.add(name, name, Item(items.UNACKNOWLEDGED, unread_item(queue).queue), int(fields[4]))
-            elif queue in LETTER_QUEUES:
+            elif queue in (*LETTER_QUEUES, SET_ASIDE_QUEUE):
                 # A command holds the dead letters while it lists them.
                 tally.add(name, name, unread_item(queue), int(fields[4]))
             continue

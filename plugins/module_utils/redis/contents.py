@@ -28,6 +28,8 @@ HASHES = {
 #: A list of set-aside tasks: its key prefix, and its member in the index.
 SET_ASIDE = re.compile(f"(.*?:)??{layout.set_aside_key('(.+)')}".encode(), re.DOTALL)
 RESULT = layout.TASK_RESULT.encode()
+#: Begins the keys that describe the server, and belong to no application.
+OWN_PREFIX = b"celery-platform:"
 #: Messages per command. A message can be several megabytes long.
 PAGE = 100
 #: Keys per SCAN.
@@ -150,7 +152,7 @@ def task_id(store: Store, field: int | bytes, message: bytes) -> bytes:
 
 
 def counts(client: Client) -> dict[str, dict[str, int]]:
-    """Return the number of each of KINDS by application."""
+    """Return the number of each of KINDS by application. While Redis shrinks its table of keys, a result can be counted twice."""
     found: dict[str, dict[str, int]] = {}
 
     def add(key: bytes, kind: str, number: int) -> None:
@@ -162,6 +164,7 @@ def counts(client: Client) -> dict[str, dict[str, int]]:
         add(store.key, store.kind, client("HLEN" if store.index_key else "LLEN", store.key) - held)
         add(store.key, "queued", held)
     for _ in databases(client):
-        for key in keys(client, "MATCH", b"*" + RESULT + b"*"):
-            add(key, "results", 1)
+        for page in scan(client, "MATCH", b"*" + RESULT + b"*"):
+            for key in page:
+                add(key, "results", 1)
     return found

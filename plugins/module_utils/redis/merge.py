@@ -1,24 +1,48 @@
-"""Add the contents of a backup to a running Redis, without replacing anything or duplicating a task."""
+"""Add the contents of a backup to a running Redis, without replacing anything, duplicating a task or making one run again."""
 
 from __future__ import annotations
 
 import hashlib
+import json
+import re
+import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from ..formats.layout import SET_ASIDE_OWNER
+from ..formats import layout
+from ..formats import recovery_rules as rules
+from ..formats.plain_layout import MALFORMED, queue_of_list, task_name
 from .client import Client, RedisError
-from .contents import RESULT, Store, application_of, databases, keys, pages, parsed, set_aside_entry, stores, task_id
+from .contents import OWN_PREFIX, PAGE, RESULT, Store, application_of, databases, pages, parsed, scan, set_aside_entry, stores, task_id
 
-#: A hash in database 0: for each backup, LOADING or the time at which it was restored. It describes one server, so it is not restored.
-HISTORY = b"celery-platform:restored"
-LOADING = b"loading"
 FINISHED = ("SUCCESS", "FAILURE", "REVOKED")
+PAUSE = re.compile(f"[^:]+:{layout.PAUSE_PREFIX}(.+)".encode(), re.DOTALL)
+#: Characters of the name of a set-aside task (celery_platform/_brokers/redis/message.py, bounded_name).
+NAME_LENGTH = 255
 
 #: An application and a task ID.
 Task = tuple[str, bytes]
+
+
+@dataclass(frozen=True)
+class Selection:
+    """Which data a restore adds. `revoked` and `purged` have task IDs from the history of operations, by application."""
+
+    #: Empty for all applications.
+    application: str = ""
+    only_dead_letters: bool = False
+    #: Whether future countdowns are scheduled again. If Redis has not lost its data, a missing countdown was cancelled or run early.
+    reschedule: bool = True
+    revoked: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    purged: Mapping[str, Sequence[str]] = field(default_factory=dict)
+
+    def includes(self, key: bytes, kind: str = "") -> bool:
+        """Return whether a key, which may be a store of this kind, is selected."""
+        return self.application in ("", application_of(key)) and (kind == rules.DEAD_LETTERS or not self.only_dead_letters)
 
 
 class Entry(NamedTuple):
@@ -27,7 +51,8 @@ class Entry(NamedTuple):
     store: Store
     field: int | bytes
     task: Task
-    exact: tuple[int, bytes, bytes]
+    exact: bytes
+    message: bytes
 
 
 def entries(client: Client, found: list[Store]) -> Iterator[Entry]:
@@ -35,9 +60,9 @@ def entries(client: Client, found: list[Store]) -> Iterator[Entry]:
     for store in found:
         application = application_of(store.key)
         for page in pages(client, store):
-            for field, message in page.items():
-                exact = field if isinstance(field, bytes) else hashlib.sha256(message).digest()
-                yield Entry(store, field, (application, task_id(store, field, message)), (store.database, store.key, exact))
+            for name, message in page.items():
+                exact = hashlib.sha256(b"%d %b %b" % (store.database, store.key, name if isinstance(name, bytes) else message)).digest()
+                yield Entry(store, name, (application, task_id(store, name, message)), exact, message)
 
 
 def _key_types(store: Store) -> dict[bytes, str]:
@@ -48,6 +73,30 @@ def _key_types(store: Store) -> dict[bytes, str]:
     return {store.key: "list"} | ({entry[0]: "zset"} if entry else {})
 
 
+def _prefix(key: bytes) -> bytes:
+    return key[: key.find(b":") + 1]
+
+
+def _headers(store: Store, message: bytes) -> dict[str, Any]:
+    try:
+        return dict((parsed(message)[0] if store.kind == "unacknowledged" else parsed(message))["headers"])
+    except MALFORMED:
+        return {}
+
+
+def _set_aside(store: Store, message: bytes) -> tuple[bytes, bytes]:
+    """Return the member in the index of set-aside tasks for a task of another store, and the message as a queue stores it."""
+    name = store.key.removeprefix(_prefix(store.key)).decode(errors="replace")
+    queue = name.removeprefix(layout.tasks_key("")) if store.index_key else queue_of_list(name)
+    content, priority = parsed(message), 0
+    if store.kind == "unacknowledged" and isinstance(content, list) and len(content) == 3:
+        content, queue = content[0], str(content[2])
+        message = json.dumps(content).encode()
+    with suppress(*MALFORMED):
+        priority = min(max(int(content["properties"]["priority"]), layout.PRIORITIES[0]), layout.PRIORITIES[-1])
+    return layout.set_aside_member(queue, priority, task_name(content)[:NAME_LENGTH] or "?").encode(errors="replace"), message
+
+
 class Merge:
     """The difference between a backup and a running server. Creating it changes nothing.
 
@@ -55,95 +104,130 @@ class Merge:
         source: a server that has loaded the backup.
         target: the running server.
         created: when the backup was taken, in seconds since the epoch.
-        requeue: whether to add tasks that would run. Dead letters, set-aside tasks and other keys are added in any case.
+        selection: the data to add.
 
     Raises:
         OSError: if a server does not answer.
         RedisError: if a server refuses a command, or a key of tasks has another type in the target.
     """
 
-    def __init__(self, source: Client, target: Client, created: int, requeue: bool = True) -> None:
-        self._source, self._target, self._created = source, target, created
+    def __init__(self, source: Client, target: Client, created: int, selection: Selection) -> None:
+        self._source, self._target, self._created, self._selection = source, target, created, selection
         #: Numbers by kind, with `other` for all remaining keys.
         self.added: Counter[str] = Counter()
-        #: Numbers of tasks and dead letters by reason: `present`, `finished` or `restored_before`.
+        #: Numbers of tasks and dead letters by the reason for skipping them.
         self.skipped: Counter[str] = Counter()
-        self._fields: dict[Store, set[int | bytes]] = {}
-        self._keys: dict[int, list[bytes]] = {}
-        saved = stores(source)
-        live = {database: keys(target) for database in databases(target)}
-        self._results = {
-            (application_of(key), key.partition(RESULT)[2]): (database, key) for database in live for key in live[database] if RESULT in key
-        }
-        self._compare_tasks(saved, requeue)
-        self._compare_keys(saved, live)
+        #: The queues that were paused, by application. The pauses are not copied.
+        self.pauses: dict[str, list[str]] = {}
+        #: The kind under which each missing task is added.
+        self._fields: dict[Store, dict[int | bytes, str]] = {}
+        self._revokes: dict[bytes, set[str]] = {}
+        self._purged = {name: {id_.encode() for id_ in ids} for name, ids in selection.purged.items()}
+        self._saved = stores(source)
+        self._live_databases = list(databases(target))
+        self._compare_tasks([store for store in self._saved if selection.includes(store.key, store.kind)])
 
-    def _compare_tasks(self, saved: list[Store], requeue: bool) -> None:
+    def _compare_tasks(self, saved: list[Store]) -> None:
         for store in saved:
             self._target("SELECT", store.database)
             for key, kind in _key_types(store).items():
                 if (found := self._target("TYPE", key)) not in ("none", kind):
                     raise RedisError(f"the key {key.decode(errors='replace')[:80]!r} is a {found}, not a {kind}. Rename or delete it")
-        exact: Counter[tuple[int, bytes, bytes]] = Counter()
+        exact: Counter[bytes] = Counter()
         held: Counter[Task] = Counter()
         for entry in entries(self._target, stores(self._target)):
             exact[entry.exact] += 1
             held[entry.task] += 1
         # Several messages can have one ID, so each live message stands for one saved message. Identical messages are paired first.
-        unpaired = []
-        for entry in entries(self._source, saved):
+        paired = set()
+        for entry in entries(self._source, saved if exact else []):
             if exact[entry.exact]:
                 exact[entry.exact] -= 1
                 held[entry.task] -= 1
-                self.skipped["present"] += 1
-            else:
-                unpaired.append(entry)
-        for entry in unpaired:
-            is_letter = entry.store.kind == "dead_letters"
-            if held[entry.task] > 0:
+                paired.add((entry.store, entry.field))
+        for entry in entries(self._source, saved):
+            if (entry.store, entry.field) in paired:
+                self.skipped[rules.PRESENT] += 1
+            elif held[entry.task] > 0:
                 held[entry.task] -= 1
-                self.skipped["present"] += 1
-            elif self._state_since_backup(entry.task) in (("SUCCESS",) if is_letter else FINISHED):
-                self.skipped["finished"] += 1
-            elif not requeue and not is_letter and entry.store.kind != "set_aside":
-                self.skipped["restored_before"] += 1
+                self.skipped[rules.PRESENT] += 1
             else:
-                self._fields.setdefault(entry.store, set()).add(entry.field)
-                self.added[self._kind_of(entry)] += 1
+                self._decide(entry)
 
-    def _kind_of(self, entry: Entry) -> str:
-        """Return the kind under which `counts` reports a saved task. A held task has a negative score."""
-        if entry.store.kind != "scheduled":
-            return entry.store.kind
+    def _decide(self, entry: Entry) -> None:
+        """Count a task that the target lacks as added or as skipped."""
+        store, (application, id_) = entry.store, entry.task
+        if store.kind == rules.DEAD_LETTERS:
+            if not self._purged.get(application, set()).isdisjoint((id_, rules.ALL.encode())):
+                self.skipped[rules.PURGED] += 1
+            elif self._state_since_backup(entry) == "SUCCESS":
+                self.skipped[rules.FINISHED] += 1
+            else:
+                self._add(entry, rules.DEAD_LETTERS)
+        elif rules.is_revoked(_headers(store, entry.message), self._revokes_of(store)):
+            self.skipped[rules.REVOKED] += 1
+        elif self._state_since_backup(entry) in FINISHED:
+            self.skipped[rules.FINISHED] += 1
+        else:
+            self._add(entry, rules.SCHEDULED if self._is_future(entry) else rules.SET_ASIDE)
+
+    def _add(self, entry: Entry, kind: str) -> None:
+        self._fields.setdefault(entry.store, {})[entry.field] = kind
+        self.added[kind] += 1
+
+    def _is_future(self, entry: Entry) -> bool:
+        """Return whether a task cannot have run since the backup. A held task has a negative score."""
+        if entry.store.kind != rules.SCHEDULED or not self._selection.reschedule:
+            return False
         self._source("SELECT", entry.store.database)
-        return "queued" if float(self._source("ZSCORE", entry.store.index_key, entry.field) or 0) < 0 else "scheduled"
+        return float(self._source("ZSCORE", entry.store.index_key, entry.field) or 0) > time.time()
 
-    def _state_since_backup(self, task: Task) -> object:
+    def _revokes_of(self, store: Store) -> set[str]:
+        """Return an application's revokes in the backup, in the target and in the history."""
+        prefix = _prefix(store.key)
+        if prefix not in self._revokes:
+            revokes = self._revokes[prefix] = set(map(json.dumps, self._selection.revoked.get(application_of(prefix), ())))
+            for client in (self._source, self._target):
+                client("SELECT", store.database)
+                revokes.update(member.decode(errors="replace") for member in client("ZRANGE", prefix + layout.REVOKES.encode(), 0, -1))
+        return self._revokes[prefix]
+
+    def _state_since_backup(self, entry: Entry) -> object:
         """Return the state of a task's live result, or None unless that result is readable and newer than the backup."""
-        if task not in self._results:
-            return None
-        database, key = self._results[task]
-        for client in (self._source, self._target):
-            client("SELECT", database)
-        text = self._target("GET", key)
-        if text == self._source("GET", key):
-            return None
-        try:
-            result = parsed(text)
-            done = datetime.fromisoformat(result["date_done"])
-            return result["status"] if done.replace(tzinfo=done.tzinfo or UTC).timestamp() >= self._created else None
-        except (TypeError, LookupError, ValueError):
-            return None
+        # Celery 5.4 puts an underscore after the prefix.
+        names = [_prefix(entry.store.key) + start + RESULT + entry.task[1] for start in (b"", b"_")]
+        for database in self._live_databases:
+            _, texts = self._target.pipeline([("SELECT", database), ("MGET", *names)])
+            for text in filter(None, texts):
+                _, saved = self._source.pipeline([("SELECT", database), ("MGET", *names)])
+                self._source("SELECT", entry.store.database)
+                with suppress(*MALFORMED):
+                    result = parsed(text)
+                    done = datetime.fromisoformat(result["date_done"])
+                    if text not in saved and done.replace(tzinfo=done.tzinfo or UTC).timestamp() >= self._created:
+                        return result["status"]
+        return None
 
-    def _compare_keys(self, saved: list[Store], live: dict[int, set[bytes]]) -> None:
+    def _is_copied(self, key: bytes) -> bool:
+        if not self._selection.includes(key):
+            return False
+        if paused := PAUSE.fullmatch(key):
+            self.pauses.setdefault(application_of(key), []).append(paused[1].decode(errors="replace"))
+            return False
+        # The owner is a command that was running when the backup was taken.
+        return not key.startswith(OWN_PREFIX) and not key.endswith(layout.SET_ASIDE_OWNER.encode())
+
+    def _missing_keys(self) -> Iterator[list[bytes]]:
+        """Yield pages of the keys without tasks that the target lacks, wholly or in part. Their database is selected on both servers."""
         for database in databases(self._source):
             self._target("SELECT", database)
-            of_tasks = {key for store in saved if store.database == database for key in _key_types(store)}
-            there = live.get(database, set())
-            # The owner is a command that was running when the backup was taken.
-            wanted = {key for key in keys(self._source) - of_tasks - {HISTORY} if not key.endswith(SET_ASIDE_OWNER.encode())}
-            self._keys[database] = [key for key in wanted if key not in there or (RESULT not in key and self._additions(key))]
-            self.added.update("results" if RESULT in key else "other" for key in self._keys[database])
+            of_tasks = {key for store in self._saved if store.database == database for key in _key_types(store)}
+            for page in scan(self._source):
+                wanted = [key for key in page if key not in of_tasks and self._is_copied(key)]
+                for start in range(0, len(wanted), PAGE):
+                    names = wanted[start : start + PAGE]
+                    found = zip(names, self._target.pipeline(("EXISTS", key) for key in names), strict=True)
+                    yield [key for key, exists in found if not exists or (RESULT not in key and self._additions(key))]
 
     def _additions(self, key: bytes) -> list[tuple[str | bytes, ...]]:
         """Return the commands that add the missing members to a key that both servers have. Live values win."""
@@ -164,22 +248,28 @@ class Merge:
             return [("HSETNX", key, field, source("HGET", key, field)) for field in fields]
         return []
 
-    def apply(self) -> None:
-        """Write the difference. After an interruption, a new Merge finds the remainder."""
-        # Tasks come last: if workers start after a failure, the tasks that they find have their chords' counters and results.
-        for database, names in self._keys.items():
-            for client in (self._source, self._target):
-                client("SELECT", database)
-            for key in names:
+    def apply(self, check: bool = False) -> None:
+        """Write the difference, or with `check` only complete the counts. After an interruption, a new Merge finds the remainder."""
+        # Tasks come last, so that the tasks that workers find have their chords' counters and results.
+        for names in self._missing_keys():
+            self.added.update("results" if RESULT in key else "other" for key in names)
+            for key in () if check else names:
                 self._copy_key(key)
-        for store, fields in self._fields.items():
+        for store, kinds in () if check else self._fields.items():
             self._target("SELECT", store.database)
             for page in pages(self._source, store):
-                if wanted := {field: message for field, message in page.items() if field in fields}:
-                    self._copy_tasks(store, wanted)
+                if unchanged := {name: message for name, message in page.items() if kinds.get(name) == store.kind}:
+                    self._copy_tasks(store, unchanged)
+                for name, message in page.items():
+                    if name in kinds and name not in unchanged:
+                        self._add_set_aside(_prefix(store.key), *_set_aside(store, message))
+
+    def _add_set_aside(self, prefix: bytes, member: bytes, message: bytes) -> None:
+        listing = ("ZADD", prefix + layout.SET_ASIDE_INDEX.encode(), "NX", int(time.time()), member)
+        self._target.pipeline([("MULTI",), listing, ("RPUSH", prefix + layout.set_aside_key("").encode() + member, message), ("EXEC",)])
 
     def _copy_key(self, key: bytes) -> None:
-        left, content = self._source("PTTL", key), self._source("DUMP", key)
+        left, content = self._source.pipeline([("PTTL", key), ("DUMP", key)])
         if content is None:
             return
         try:
@@ -196,10 +286,6 @@ class Merge:
             # No command finds a list that is not in the index, and a replay removes an empty list from it.
             listing = ("ZADD", entry[0], "NX", self._source("ZSCORE", *entry) or self._created, entry[1])
             self._target.pipeline([("MULTI",), listing, ("RPUSH", store.key, *messages.values()), ("EXEC",)])
-            return
-        if not store.index_key:
-            # Workers take from the right, and saved tasks are older than live ones.
-            self._target("RPUSH", store.key, *messages.values())
             return
         scores = zip(self._source("ZMSCORE", store.index_key, *messages), messages, strict=True)
         indexed = [word for score, field in scores if score is not None for word in (score, field)]

@@ -15,21 +15,22 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from ...module_utils.backups import archive
 from ...module_utils.host.deployment_record import ID, Record
 from ...module_utils.upgrades import old_formats
 from .inventory import Inventory
 
 TIME = "%Y-%m-%dT%H%M%SZ"
-NAME = re.compile(rf"redis-([\dT-]+Z)(?:-({ID.pattern}))?\.rdb\.age")
+NAME = re.compile(rf"(?:backup|redis)-([\dT-]+Z)(?:-({ID.pattern}))?(?:\.rdb)?\.age")
 RECORD, CONTENTS, KEYS = ".deployment.json", ".contents.json", ".encryption-keys.json"
 #: Patterns for all files that a backup writes.
-GENERATED = ("redis-*.rdb.age", ".deployment*", ".contents*", ".encryption-keys*", ".partial*")
+GENERATED = ("backup-*.age", "redis-*.rdb.age", ".deployment*", ".contents*", ".encryption-keys*", ".partial*")
 MAX_LISTED = 10
 
 
 def file_name(time: float, deployment: str = "") -> str:
     """Return a backup's name. `time` is in seconds since the epoch."""
-    return f"redis-{datetime.fromtimestamp(time, UTC):{TIME}}{deployment and '-'}{deployment}.rdb.age"
+    return f"backup-{datetime.fromtimestamp(time, UTC):{TIME}}{deployment and '-'}{deployment}.age"
 
 
 def side_file(directory: Path, name: str, deployment: str) -> Path:
@@ -71,7 +72,7 @@ class Backup:
 
 def backups_in(directories: Iterable[Path]) -> list[Backup]:
     """Return the backups in the directories, newest first."""
-    found = {Backup.at(path) for directory in directories for path in directory.glob("redis-*")}
+    found = {Backup.at(path) for directory in directories for path in directory.glob("*.age")}
     return sorted((backup for backup in found if backup.time), reverse=True)
 
 
@@ -103,14 +104,20 @@ class Catalog:
         self.recorded = [
             dict(one) | ({} if one.get("deployment", "") in ("", *self._ids) else {"last": 0, "location": ""}) for one in recorded
         ]
-        proven = {file_name(time) for time in old_formats.times_of_backups_without_id(self.recorded)}
-        self.own = [backup for backup in found if backup.deployment in self._ids or backup.path.name in proven]
+        proven = {(time, "") for time in old_formats.times_of_backups_without_id(self.recorded)}
+        self.own = [backup for backup in found if backup.deployment in self._ids or (backup.time, backup.deployment) in proven]
         self.prunable = [backup for backup in self.own if backup.deployment and backup.path.parent == self._directory]
         newest = {backup.deployment: backup for backup in reversed(found) if backup.deployment not in ("", *self._ids)}
         lost = {id_ for id_, backup in newest.items() if self._is_from_lost_hosts(backup)}
         self.restorable = [backup for backup in found if backup in self.own or backup.deployment in lost]
         #: The backups that the deployment may need to read.
         self.kept = [backup for backup in found if backup in self.restorable or not backup.deployment]
+
+    def lost_data(self) -> dict[str, str]:
+        """Return the IDs of the brokers' data in the newest backup, if the lost hosts took it."""
+        if not self.restorable or self.restorable[0] in self.own:
+            return {}
+        return dict(archive.manifest_of(self.restorable[0].path).get("data") or {"redis": "unknown"})
 
     def _predates_deployment(self, backup: Backup) -> bool:
         return self._deployment is None or backup.time <= self._deployment.created

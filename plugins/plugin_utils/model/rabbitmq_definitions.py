@@ -45,6 +45,8 @@ EVENT_EXCHANGES = (layout.EVENTS, layout.PERIODIC_EVENTS)
 PAUSES = f"{layout.PAUSE_PREFIX}.+"
 #: The queues of dead letters. The second holds expected failures, which raise no alert.
 LETTERS = (layout.DEAD_LETTERS, layout.EXPECTED_LETTERS)
+#: The queues in which tasks wait for an operator.
+KEPT = (*LETTERS, layout.SET_ASIDE_QUEUE)
 
 
 @dataclass(frozen=True)
@@ -175,7 +177,7 @@ def _permissions(vhosts: Sequence[Vhost], users: Sequence[Login], earlier: bool)
             "worker": (
                 _any_of([LANES, *TEMPORARY]),
                 _any_of([*sent_to, *letters, *controls, layout.PERIODIC_EVENTS, layout.HELD_EXCHANGE, LANES, *TEMPORARY]),
-                _any_of([*queues, PAUSES, layout.REVOKES, "held:.+", *LETTERS, *EVENT_EXCHANGES, layout.BROADCAST_EXCHANGE, *TEMPORARY]),
+                _any_of([*queues, PAUSES, layout.REVOKES, "held:.+", *KEPT, *EVENT_EXCHANGES, layout.BROADCAST_EXCHANGE, *TEMPORARY]),
             ),
             "producer": (_any_of([MAILBOX, REPLIES]), _any_of([*sent_to, *revokes, MAILBOX, REPLIES]), _any_of([REPLIES])),
             "monitoring": (_any_of(WATCHED), _any_of(WATCHED), _any_of([*EVENT_EXCHANGES, *WATCHED])),
@@ -195,7 +197,7 @@ def _policies(vhost: Vhost, limits: Limits) -> Iterator[Entry]:
         return {**place, "apply-to": "queues", "priority": priority, "definition": definition}
 
     # It matches by exclusion, so it also covers a queue that was removed from the list and still holds tasks.
-    others = ["celery_delayed_[0-9]+", *LETTERS, PAUSES, layout.HELD_INDEX, layout.REVOKES, *TEMPORARY]
+    others = ["celery_delayed_[0-9]+", *KEPT, PAUSES, layout.HELD_INDEX, layout.REVOKES, *TEMPORARY]
     tasks = {
         "delivery-limit": DELIVERY_LIMIT,
         "dead-letter-exchange": LETTER_EXCHANGE,
@@ -253,7 +255,7 @@ def _queues(vhost: Vhost) -> Iterator[Entry]:
         yield queue(layout.PAUSE_PREFIX + name, BROWSED)
     yield queue(layout.HELD_INDEX, BROWSED)
     yield queue(layout.REVOKES, layout.REVOKE_ARGUMENTS)
-    for name in LETTERS:
+    for name in KEPT:
         yield queue(name, BROWSED)
     for name in layout.DELAY_PROBES.values():
         yield queue(name, layout.DELAY_PROBE_ARGUMENTS)
@@ -286,7 +288,7 @@ def _bindings(vhost: Vhost) -> Iterator[Entry]:
         yield _binding(vhost, _delayed(-1), any_delay + name, name)
     yield _binding(vhost, layout.HELD_EXCHANGE, layout.HELD_INDEX, layout.HELD_INDEX)
     yield _binding(vhost, layout.REVOKE_EXCHANGE, layout.REVOKES, layout.REVOKES)
-    for name in LETTERS:
+    for name in KEPT:
         yield _binding(vhost, LETTER_EXCHANGE, name, name)
     for name in layout.DELAY_PROBES.values():
         yield _binding(vhost, _delayed(-1), any_delay + name, name)

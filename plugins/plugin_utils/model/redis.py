@@ -8,6 +8,7 @@ import os.path
 from dataclasses import dataclass, replace
 from typing import Any
 
+from ...module_utils.host.deployment_record import MARKER
 from ..foreign_variables import reserved_redis_settings
 from ..syntax.addresses import endpoint, endpoints, local_address
 from . import redis_acl
@@ -406,7 +407,7 @@ class Redis(Section):
 
     @derived
     def is_broker(self) -> bool:
-        """False if every application uses RabbitMQ, so that a backup is expected to have no tasks."""
+        """False if every application uses RabbitMQ."""
         site = self.model.site
         brokers = {site.application_setting(application.name, "celery_broker") for application in site.applications}
         return (brokers or {self.settings.text("celery_broker")}) != {"rabbitmq"}
@@ -416,8 +417,13 @@ class Redis(Section):
         return os.path.realpath(os.path.expanduser(self.settings.text("redis_backup_directory")))
 
     @derived
+    def backup_hosts(self) -> list[str]:
+        """The hosts that record the last backup."""
+        return list(self.settings.group("redis") or self.settings.group("rabbitmq"))
+
+    @derived
     def backup_records(self) -> list[Any]:
-        records = (self.settings.value("__redis_recorded", "record", host=host, default=None) for host in self.settings.group("redis"))
+        records = (self.settings.value("__redis_recorded", "record", host=host, default=None) for host in self.backup_hosts)
         return list(filter(None, records))
 
     @derived
@@ -441,7 +447,7 @@ class Redis(Section):
 
     @derived
     def backup_record_files(self) -> list[str]:
-        return [self.config, self.drop_in_file]
+        return [self.config, self.drop_in_file] if self.settings.group("redis") else [MARKER]
 
     @derived
     def restore_file(self) -> Any:
@@ -454,8 +460,9 @@ class Redis(Section):
 
     @derived
     def roles(self) -> dict[str, Any]:
-        """The result of redis_dump on each host of the play."""
-        return {host: self.settings.mapping("__redis_dump", host=host, default={}) for host in self.settings.play_hosts}
+        """The result of redis_dump on each Redis host of the play."""
+        members = self.settings.group("redis")
+        return {host: self.settings.mapping("__redis_dump", host=host, default={}) for host in self.settings.play_hosts if host in members}
 
 
 @dataclass(frozen=True)

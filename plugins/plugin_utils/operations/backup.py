@@ -5,30 +5,62 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from .backup_reports import backup_location, backup_name, backup_source
+from ...module_utils.backups.archive import REDIS_PART
+from ..commands import command
+from .backup_reports import backup_location, backup_name, backup_source, manifest_lines
+from .data_identity import TITLES
 from .options import RefusedError
 
 Facts = Mapping[str, Any]
 
 
-def require_redis(_: Facts, *, redis: Sequence[str], hosts: Sequence[str]) -> dict[str, Any]:
-    """Refuse a backup or restore without a Redis host. Ansible would skip its plays and report success."""
-    if not redis:
+def require_broker(_: Facts, *, groups: Mapping[str, Sequence[str]], hosts: Sequence[str]) -> dict[str, Any]:
+    """Refuse a backup or restore without a host of each broker. Ansible would skip their tasks and report success."""
+    if not any(groups.values()):
         raise RefusedError(
-            "Nothing was done, because the group redis has no hosts. For an external Redis, use the backups of its provider."
+            "Nothing was done, because the groups redis and rabbitmq have no hosts. For an external broker, use its provider's backups."
         )
-    if set(redis).isdisjoint(hosts):
-        raise RefusedError("Nothing was done, because --limit excludes every host in the group redis.")
+    for name, members in groups.items():
+        if members and set(members).isdisjoint(hosts):
+            raise RefusedError(f"Nothing was done, because --limit excludes every host in the group {name}.")
     return {}
 
 
+def application_hosts(
+    applications: Sequence[Facts], beats: Sequence[str], workers: Sequence[str], answers: Mapping[str, Facts]
+) -> dict[str, list[str]]:
+    """Return the hosts of each application that have answered, its beats first."""
+    usable = [host for host in dict.fromkeys([*beats, *workers]) if "live" in answers.get(host, {})]
+    return {application["name"]: [host for host in usable if host in application["hosts"]] for application in applications}
+
+
+def rabbitmq_host(answers: Mapping[str, Facts]) -> str:
+    """Return a host whose RabbitMQ node has answered, or an empty string."""
+    return next((host for host, answer in answers.items() if "rabbitmq" in answer.get("live", {})), "")
+
+
 def plan(
-    _: Facts, *, roles: Mapping[str, Facts], now: float, deployment: str, folder: str, persistent: bool, uploads: bool
+    _: Facts,
+    *,
+    roles: Mapping[str, Facts],
+    answers: Mapping[str, Facts],
+    losses: Sequence[str],
+    groups: Mapping[str, Sequence[str]],
+    applications: Sequence[Facts],
+    now: float,
+    deployment: str,
+    folder: str,
+    persistent: bool,
+    uploads: bool,
 ) -> dict[str, Any]:
-    """Decide which host to back up, and whether the backup counts.
+    """Decide which hosts to back up, and whether the backup counts.
 
     Args:
         roles: the result of `redis_dump` by host.
+        answers: the result of `_data_identity` by host.
+        losses: the brokers' losses that are neither restored nor accepted.
+        groups: the inventory's groups.
+        applications: the deployment's applications.
         now: seconds since the epoch.
         deployment: the deployment's ID.
         folder: the backup directory on the controller.
@@ -36,23 +68,85 @@ def plan(
         uploads: whether `redis_backup_upload_command` is set.
 
     Returns:
-        `source`: the host to back up.
+        `redis`, `rabbitmq`: the host that saves each broker; empty if the deployment has no such broker.
+        `applications`: each application by the host that describes it.
         `time`, `deployment` and `path`: the identity of the backup.
         `location`: its place for the hosts' record; empty if it must not be recorded, and `warning` then says why.
         `check_text`: the report in check mode.
     """
-    source = backup_source(roles)
+    if losses:
+        raise RefusedError("\n".join(losses))
+    sources = {"redis": backup_source(roles) if roles else "", "rabbitmq": rabbitmq_host(answers)}
+    for broker, host in sources.items():
+        if groups.get(broker) and not host:
+            raise RefusedError(f"No backup was created, because no host of {TITLES[broker]} answers. Run `{command('status')}`.")
+    hosts = application_hosts(applications, groups.get("celery_beat", ()), groups.get("celery_worker", ()), answers)
     location = backup_location(folder) if persistent else "uploaded" if uploads else ""
     vanishes = (
         f"WARNING: {folder} is deleted when this job ends, so the status and the alert do not count this backup. "
         "Set redis_backup_upload_command, or set redis_backup_directory to a persistent volume."
     )
-    return {
-        "source": source,
+    return sources | {
+        "applications": {found[0]: name for name, found in hosts.items() if found},
         "time": int(now),
         "deployment": deployment,
         "path": f"{folder}/{backup_name(int(now), deployment)}",
         "location": location,
         "warning": "" if location else vanishes,
-        "check_text": f"Check mode: no backup was created. Redis on {source} would be saved to {folder}.",
+        "check_text": f"Check mode: no backup was created. The data on {', '.join(filter(None, sources.values()))} would go to {folder}.",
     }
+
+
+def combine(
+    _: Facts,
+    *,
+    planned: Facts,
+    data: Mapping[str, str],
+    applications: Sequence[Facts],
+    redis_path: str,
+    redis: Mapping[str, Facts],
+    rabbitmq: Mapping[str, Facts],
+    described: Mapping[str, Facts],
+) -> dict[str, Any]:
+    """Return the `manifest`, the paths of the `parts` by host and name, the `text` of the report, and any `problems`.
+
+    Args:
+        planned: the result of `plan`.
+        data: the IDs of the brokers' data.
+        applications: the deployment's applications.
+        redis_path: where `redis_dump` has written its part.
+        redis: the results of `redis_dump` by host.
+        rabbitmq: those of `_save_rabbitmq`.
+        described: those of `_save_application`.
+    """
+    results: list[tuple[str, Facts]] = []
+    for broker, by_host in (("redis", redis), ("rabbitmq", rabbitmq)):
+        if host := planned[broker]:
+            if "saved" not in by_host.get(host, {}):
+                raise RefusedError(f"No backup was created, because {TITLES[broker]} on {host} could not be saved.")
+            results.append((host, {"parts": {REDIS_PART: redis_path}, **by_host[host]}))
+    manifest: dict[str, Any] = {"time": planned["time"], "data": dict(data), "applications": {}, "saved": {}, "passing": {}, "omitted": []}
+    hosts, problems = {name: host for host, name in planned["applications"].items()}, []
+    for name in (application["name"] for application in applications if application["hosts"]):
+        result = described.get(hosts.get(name, ""), {})
+        if "described" not in result:
+            problems.append(f"the commit, the pauses and any dead letters in RabbitMQ of {name}: {result.get('msg', 'no host answered')}")
+            continue
+        results.append((hosts[name], result))
+        problems += result["problems"]
+        if result["described"]:
+            manifest["applications"][name] = result["described"]
+            if not planned[broker := result["described"]["broker"]]:
+                manifest["omitted"].append(f"the tasks of {name}, because others run its {TITLES[broker]}")
+    parts: dict[str, dict[str, str]] = {}
+    for host, result in results:
+        parts.setdefault(host, {}).update(result["parts"])
+        manifest["passing"] |= result.get("passing", {})
+        manifest["omitted"] += result.get("omitted", ())
+        for name, counts in result["saved"].items():
+            total = manifest["saved"].setdefault(name, {})
+            total |= {kind: total.get(kind, 0) + count for kind, count in counts.items()}
+    manifest["omitted"] += problems
+    manifest["parts"] = sorted(name for names in parts.values() for name in names)
+    text = "\n".join([f"Saved the backup {planned['path']}", *manifest_lines(manifest)])
+    return {"manifest": manifest, "parts": parts, "text": text, "problems": problems}

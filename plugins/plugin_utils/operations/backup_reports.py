@@ -6,10 +6,10 @@ import hashlib
 import os
 import socket
 from collections.abc import Mapping, Sequence
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from ...module_utils.backups import archive
 from ...module_utils.host.text import duration, table
 from ..commands import command
 from ..identity.backups import Backup, backups_in, file_name
@@ -22,7 +22,6 @@ KINDS = {
     "dead_letters": "dead letters",
     "results": "results",
 }
-SKIPPED = {"present": "already in Redis", "finished": "finished since the backup", "restored_before": "restored before"}
 #: Rows of a table or list.
 MOST_SHOWN = 20
 #: Seconds by which the clocks of two controllers may differ.
@@ -52,14 +51,32 @@ def backup_location(directory: str) -> str:
 
 
 def backup_source(roles: Mapping[str, Mapping[str, Any]]) -> str:
-    """Return the best host to back up, given each host's result of `redis_dump`."""
-    return min(roles, key=lambda host: (roles[host]["rank"], -roles[host]["replicas"]))
+    """Return the best host to back up, given each host's result of `redis_dump`.
+
+    A master cannot read the file of a replica that has a later version, so only replicas with a master's version are preferred.
+    """
+    versions = {roles[host].get("version") for host in redis_masters(roles)}
+    fitting = [host for host in roles if roles[host].get("version") in versions] or list(roles)
+    return min(fitting, key=lambda host: (roles[host]["rank"], -roles[host]["replicas"]))
 
 
 def redis_masters(roles: Mapping[str, Mapping[str, Any]]) -> list[str]:
     """Return the hosts that may be the master. A former master that has just restarted also claims the role, but has no replicas."""
     masters = [host for host, role in roles.items() if role.get("rank") == 1]
     return [host for host in masters if roles[host]["replicas"]] or masters
+
+
+def _newest_usable(files: Sequence[str]) -> tuple[str, dict[str, str]]:
+    """Return the name of the first file that counts, and the flaw of each file before it."""
+    flawed = {}
+    for file in files:
+        if not archive.is_intact(Path(file)):
+            flawed[file] = "is empty or damaged"
+        elif archive.upload_marker(Path(file)).exists():
+            flawed[file] = "was not uploaded"
+        else:
+            return os.path.basename(file), flawed
+    return "", flawed
 
 
 def backup_health(
@@ -76,81 +93,48 @@ def backup_health(
     """
     record = max(records, key=lambda one: one["last"])
     files = backup_files(directory) if files is None else files
-    recorded = backup_name(record["last"], record.get("deployment", ""))
     # A file that is dated in the future would hide every missed backup.
-    newest = next((os.path.basename(file) for file in files if backup_time(file) <= now + CLOCK_SKEW), "")
+    newest, flawed = _newest_usable([file for file in files if backup_time(file) <= now + CLOCK_SKEW])
+    advice = f"Run `{command('backup')}`, and check its cron job."
     local = backup_time(newest)
     # On the controller that took the last backup, only a file proves that it still exists.
     taken_here = record["location"] == backup_location(directory)
-    last = local if taken_here else max(local, record["last"])
-    summary = f"Last backup: {recorded if last > local else newest} ({duration(now - last)} old)" if last else "Last backup: none"
+    is_recorded_flawed = record["last"] in map(backup_time, flawed)
+    last = local if taken_here or is_recorded_flawed else max(local, record["last"])
+    name = f"{newest} " if last == local else ""
+    summary = f"Last backup: {name}({duration(now - last)} old)" if last else "Last backup: none"
     if last > local:
         summary += ", not in this controller's backup directory"
     # A new site has max_age for its first backup, even if the controller had older backups when the site was deployed.
     is_first = not record["location"] and last in (0, record["last"])
     deployed = min(one["deployed"] for one in records)
+    if flaws := [f"the backup {os.path.basename(file)} {flaw}. {advice}" for file, flaw in flawed.items() if backup_time(file) > last]:
+        return {"summary": summary, "problems": flaws[:1]}
     if not max_age or now - (max(last, deployed) if is_first else last) <= max_age:
         return {"summary": summary, "problems": []}
     if last:
-        problem = f"the last Redis backup is {duration(now - last)} old, and redis_backup_max_age is {duration(max_age)}"
+        problem = f"the last backup is {duration(now - last)} old, and redis_backup_max_age is {duration(max_age)}"
     elif taken_here:
-        problem = f"the last Redis backup, {recorded}, is missing from {directory}"
+        problem = f"the last backup is missing from {directory}"
     else:
-        problem = f"Redis has never been backed up, and was deployed {duration(now - deployed)} ago"
-    return {"summary": summary, "problems": [f"{problem}. Run `{command('backup')}`, and check its cron job."]}
+        problem = f"the deployment has never been backed up, and was created {duration(now - deployed)} ago"
+    return {"summary": summary, "problems": [f"{problem}. {advice}"]}
 
 
-def has_tasks(counts: Counts) -> bool:
-    """Return whether any application has tasks or dead letters."""
-    return any(number for numbers in counts.values() for kind, number in numbers.items() if kind != "results")
-
-
-def backup_table(counts: Counts, is_broker: bool = True) -> str:
+def backup_table(counts: Counts) -> str:
     """Return the numbers of tasks, dead letters and results as a table, with a row for each application."""
-    kinds = list(KINDS) if is_broker or has_tasks(counts) else ["results"]
-    rows = [["APPLICATION", *(KINDS[kind].upper() for kind in kinds)]]
-    empty = ["(none)", *"0" * len(kinds)]
-    rows += [[name, *(str(counts[name][kind]) for kind in kinds)] for name in sorted(counts)[:MOST_SHOWN]] or [empty]
-    lines = [table(rows, right_aligned=range(1, len(kinds) + 1))]
+    rows = [["APPLICATION", *(title.upper() for title in KINDS.values())]]
+    empty = ["(none)", *"0" * len(KINDS)]
+    rows += [[name, *(str(counts[name].get(kind, 0)) for kind in KINDS)] for name in sorted(counts)[:MOST_SHOWN]] or [empty]
+    lines = [table(rows, right_aligned=range(1, len(KINDS) + 1))]
     return "\n".join(lines + ([f"… and {len(counts) - MOST_SHOWN} more applications"] if len(counts) > MOST_SHOWN else []))
 
 
-def _earlier_backups(path: str, index_name: str, files: Sequence[str] | None) -> list[str]:
-    directory = os.path.dirname(path)
-    lines = []
-    for other in backup_files(directory) if files is None else files:
-        if not backup_time(path) or backup_time(other) < backup_time(path):
-            known = Backup.at(Path(other)).entry(index_name)
-            lines.append(f"  {other}" + (f" ({known['tasks']} tasks and dead letters, {known['results']} results)" if known else ""))
-    if not lines:
-        return [f"There is no earlier backup in {directory}."]
-    return ["To restore an earlier backup, add --file <path>:", *lines[:MOST_SHOWN]]
-
-
-def restore_preview(
-    result: Mapping[str, Any], path: str, index_name: str, now: float, files: Sequence[str] | None = None, is_broker: bool = True
-) -> str:
-    """Describe a backup and the running Redis, from the result of `redis_load` in check mode. `files` are the alternatives."""
-    taken = result["created"] or backup_time(path)
-    age = f"{datetime.fromtimestamp(taken, UTC):%Y-%m-%d %H:%M} UTC, {duration(now - taken)} ago" if taken else "at an unknown time"
-    lines = [f"Backup: {path}", f"Taken {age}. It contains:", backup_table(result["saved"], is_broker)]
-    if not has_tasks(result["saved"]) and (is_broker or not any(counts["results"] for counts in result["saved"].values())):
-        missing = "no tasks and no dead letters" if is_broker else "no results"
-        lines += ["", f"WARNING: This backup contains {missing}.", *_earlier_backups(path, index_name, files)]
-    if has_tasks(result["live"]):
-        lines += ["", "Redis now contains:", backup_table(result["live"])]
-    return "\n".join(lines)
-
-
-def restore_summary(result: Mapping[str, Any], check: bool = False) -> str:
-    """Say what `redis_load` has restored and skipped, or would in check mode."""
-    added = ", ".join(f"{result['added'].get(kind, 0)} {title}" for kind, title in (KINDS | {"other": "other keys"}).items())
-    if result["keys"]:
-        lines = [f"Check mode: nothing was changed. A restore would add {added}." if check else f"Restored {added}."]
-    else:
-        lines = ["Nothing was restored: the backup has nothing to add to Redis."]
-    if skipped := [f"{result['omitted'][reason]} {text}" for reason, text in SKIPPED.items() if result["omitted"].get(reason)]:
-        lines.append(f"Skipped tasks and dead letters: {', '.join(skipped)}.")
-    if result["omitted"].get("restored_before"):
-        lines.append("The tasks that were restored before have left Redis and may have run. To queue them again, add --again.")
-    return "\n".join(lines)
+def manifest_lines(manifest: Mapping[str, Any]) -> list[str]:
+    """Describe the contents of a backup, and what it lacks."""
+    lines = [backup_table(manifest["saved"])]
+    described = manifest.get("applications", {})
+    lines += [f"{name} ran the commit {one['commit']}." for name, one in described.items() if one["commit"]]
+    for name, count in manifest.get("passing", {}).items():
+        lines.append(f"RabbitMQ: {count} tasks of {name} were passing through active queues, and are not included.")
+    return lines + [f"WARNING: The backup lacks {text}." for text in manifest.get("omitted", ())]

@@ -78,7 +78,7 @@ def report(
         loads: the result of `_load_certificates` by host.
         sentinels: its result in the Sentinels' turn.
         errors: the message of a failed task by host.
-        recipients: `redis_backup_recipients` of each Redis host that the run reaches.
+        recipients: `redis_backup_recipients` of each broker host that the run reaches.
         check: whether the run is in check mode.
     """
     lines = []
@@ -104,6 +104,6 @@ def report(
     lines += [f"PROBLEM on {', '.join(hosts)}: {problem}" for problem, hosts in hosts_by_problem.items()]
     backs_up = any(recipients)
     if not backs_up:
-        lines.append(f"No backup is taken, because {'redis_backup_recipients is empty' if recipients else 'no Redis host was reached'}.")
+        lines.append(f"No backup is taken, because {'redis_backup_recipients is empty' if recipients else 'no broker host was reached'}.")
     text = "\n".join(printable(line, SHOWN_LENGTH, keep="\n") for line in lines)
     return {"text": text, "problems": bool(hosts_by_problem), "backs_up": backs_up}

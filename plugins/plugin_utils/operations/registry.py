@@ -102,7 +102,12 @@ SET_UP = (
         "deploy",
         "site",
         "Deploy all services, and start the lab hosts if there are any.",
-        (_KEEP_RELEASE, _ABANDON),
+        (
+            _KEEP_RELEASE,
+            _ABANDON,
+            Option("application", "__deploy_application", "Deploy only to the hosts of this application.", Kind.APPLICATION),
+            _switch("accept-data-loss", "site_accept_data_loss", "Continue without the data that a broker has lost."),
+        ),
         unreachable=Unreachable.LEFT_BEHIND,
         long=True,
     ),
@@ -391,15 +396,16 @@ MAINTAIN = (
     Operation(
         "undrain", "operations.drain", "Let a drained host accept tasks again.", (_HOST, _DRAIN_STATE), fixed=(("drain_state", "active"),)
     ),
-    Operation("backup", "operations.backup", "Write an encrypted Redis backup to the controller.", lock=Lock.INVENTORY),
+    Operation("backup", "operations.backup", "Write an encrypted backup of the brokers' data to the controller.", lock=Lock.INVENTORY),
     Operation(
         "restore",
         "operations.restore",
-        "Add a backup's data to Redis.",
+        "Add a backup's data to the brokers. Tasks that may have run are set aside.",
         (
             Option("file", "redis_restore_file", "The backup, instead of the latest one.", Kind.PATH, "FILE"),
-            _switch("merge", "redis_restore_merge", "Restore even if Redis already has tasks.", "MERGE"),
-            _switch("again", "redis_restore_again", "Also add the tasks that an earlier restore of this backup added.", "AGAIN"),
+            Option("application", "restore_application", "Restore only this application.", Kind.APPLICATION, "APP"),
+            _switch("dead-letters", "restore_dead_letters", "Restore only dead letters, also those that were purged."),
+            _switch("merge", "redis_restore_merge", "Has no effect, because a restore always merges.", "MERGE"),
             Option("origin", "redis_restore_origin", "Accept a backup of the deployment with this ID.", make="ORIGIN"),
         ),
         destructive=True,

@@ -1,51 +1,226 @@
-"""The operation `restore`. It collects errors instead of raising them, because a failed run must still undrain the workers."""
+"""The operation `restore`. It only adds data, so a run that has failed can be repeated."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import UTC, datetime
 from typing import Any
 
+from ...module_utils.formats import recovery_rules as rules
+from ...module_utils.host.text import duration
 from ..commands import command
-from .backup_reports import redis_masters
+from .backup import application_hosts, rabbitmq_host
+from .backup_reports import MOST_SHOWN, backup_time, manifest_lines, redis_masters
+from .data_identity import live_ids
+from .options import RefusedError
 
 Facts = Mapping[str, Any]
 
+#: The decrypted snapshot of Redis. An application's part of a RabbitMQ backup is `<application>.jsonl`.
+REDIS_FILE = "redis.rdb"
+ADDED = {rules.SET_ASIDE: "set aside", rules.SCHEDULED: "scheduled", rules.DEAD_LETTERS: "dead letters", "results": "results"}
+SKIPPED = {
+    rules.PRESENT: "already in the broker",
+    rules.FINISHED: "finished since the backup",
+    rules.REVOKED: "revoked",
+    rules.PURGED: "purged (--dead-letters restores them)",
+    "unreadable": "unreadable",
+}
 
-def find_master(_: Facts, *, roles: Mapping[str, Facts], redis: Sequence[str]) -> dict[str, str]:
-    """Return the `host` that checks and loads the backup, and an `error` unless it is the only master.
 
-    Args:
-        roles: the result of `redis_dump` on each host of the run.
-        redis: the Redis hosts. Without a master, the first one in the run reports the error.
-    """
+class History:
+    """The operations since a backup, from the audit logs in the results of `_data_identity`."""
+
+    def __init__(self, answers: Mapping[str, Facts], taken: float) -> None:
+        since = datetime.fromtimestamp(taken, UTC).strftime("%Y-%m-%dT%H:%M:%S")
+        logs = {host: answer.get("runs", ()) for host, answer in answers.items()}
+        self._surviving = {host for host, runs in logs.items() if any(run["started"] < since for run in runs)}
+        self._runs = [run for runs in logs.values() for run in runs if run["started"] >= since and run["outcome"] != "failed"]
+
+    def is_complete(self, hosts: Sequence[str]) -> bool:
+        """Return whether the log of each of these hosts reaches back to the backup."""
+        return self._surviving.issuperset(hosts)
+
+    def arguments(self, operation: str, application: str) -> Iterator[list[str]]:
+        """Yield the arguments of each run of an on-call operation, as on_call.py records them."""
+        for run in self._runs:
+            name, _, subject = run["details"].partition(": ")
+            if run["operation"] == operation and name == application:
+                yield [word for word in subject.split() if word != "--yes"]
+
+    def targets(self, operation: str, application: str) -> list[str]:
+        """Return the task IDs of `revoke`, or the queues of `resume`."""
+        return [words[0] for words in self.arguments(operation, application) if words]
+
+    def purged(self, application: str) -> list[str]:
+        """Return the IDs of the purged dead letters. The log does not say which letters a filter has selected."""
+        runs = list(self.arguments("dead-letters purge", application))
+        return [rules.ALL] if ["--all"] in runs else [word for words in runs if "--all" not in words for word in words]
+
+
+def _master(roles: Mapping[str, Facts]) -> str:
     masters = redis_masters(roles)
     if len(masters) == 1:
-        return {"host": masters[0], "error": ""}
+        return masters[0]
     cause = f"Several hosts claim to be the Redis master: {', '.join(masters)}" if masters else "No Redis master is reachable"
     lines = [f"{cause}. Nothing was restored. Run `{command('status')}`."]
-    lines += [f"{host}: {role['msg']}" for host, role in roles.items() if "msg" in role]
-    return {"host": next(host for host in [*masters, *redis] if host in roles), "error": "\n".join(lines)}
+    raise RefusedError("\n".join(lines + [f"{host}: {role['msg']}" for host, role in roles.items() if "msg" in role]))
 
 
-def plan(_: Facts, *, previews: Mapping[str, Facts], errors: Mapping[str, str], check: bool) -> dict[str, bool]:
-    """Return whether the run `restores`, given the results of `redis_load` in check mode and the errors so far, both by host."""
-    return {"restores": not check and not any(errors.values()) and any(preview.get("added") for preview in previews.values())}
-
-
-def report(_: Facts, *, errors: Mapping[str, str], undrained: Mapping[str, Facts], note: str) -> dict[str, str]:
-    """Return the `text` that names the hosts that stay drained, and the `error` of the run. Either may be empty.
+def plan(
+    options: Facts,
+    *,
+    file: str,
+    decrypted: Facts,
+    roles: Mapping[str, Facts],
+    answers: Mapping[str, Facts],
+    groups: Mapping[str, Sequence[str]],
+    applications: Sequence[Facts],
+) -> dict[str, Any]:
+    """Decide what each host restores.
 
     Args:
-        errors: the errors of the restore by host.
-        undrained: the result of `celery_drain` by host.
-        note: how the note of a restore's own drain begins. Another drain was left in place.
+        options: the validated options.
+        file: the backup.
+        decrypted: the result of `redis_backup_decrypt`.
+        roles: the result of `redis_dump` by host.
+        answers: the result of `_data_identity` by host, with the history.
+        groups: the inventory's groups.
+        applications: the deployment's applications.
+
+    Returns:
+        `redis` and `selection`: the master and the argument of `redis_load`.
+        `rabbitmq`: the host that lists the waiting tasks.
+        `jobs` and `files`: the arguments of `_restore_application`, and the files to copy, by host.
+        `pauses`: the queues that are paused again, by application.
+        `omitted`: the parts that have no place in this deployment.
     """
-    lines, failures = [], [error for error in errors.values() if error]
-    for host, result in undrained.items():
-        remedy = f"`{command(f'undrain {host}')}`"
-        if result.get("unreachable") or result.get("failed"):
-            cause = "the host is unreachable" if result.get("unreachable") else result.get("msg", "")
-            failures.append(f"The workers on {host} may not be running: {cause}\nFix the cause, then run {remedy}.")
-        elif result.get("note") and not result["note"].startswith(note):
-            lines.append(f"{host} stays drained ({result['note']}). Undrain it with {remedy}.")
-    return {"text": "\n".join(lines), "error": "\n".join(failures)}
+    manifest, files, chosen = decrypted["manifest"], decrypted["files"], options["application"] or ""
+    history = History(answers, manifest.get("time") or backup_time(file))
+    beats, workers = groups.get("celery_beat", ()), groups.get("celery_worker", ())
+    hosts = application_hosts(applications, beats, workers, answers)
+    is_intact = {broker: id_ in live_ids(answers, broker) for broker, id_ in manifest.get("data", {}).items()}
+    only_letters = bool(options["dead_letters"])
+    revoked = {name: history.targets("revoke", name) for name in hosts}
+    purged = {name: [] if only_letters else history.purged(name) for name in hosts}
+    result: dict[str, Any] = {"redis": "", "rabbitmq": "", "jobs": {}, "files": {}, "pauses": {}}
+    result["omitted"] = [] if chosen else [name for name in files if name != REDIS_FILE and name.removesuffix(".jsonl") not in hosts]
+    if REDIS_FILE in files and groups.get("redis"):
+        result["redis"] = _master(roles)
+        result["files"][result["redis"]] = [REDIS_FILE]
+        result["selection"] = {"application": chosen, "only_dead_letters": only_letters, "reschedule": not is_intact.get("redis")}
+        result["selection"] |= {"revoked": revoked, "purged": purged}
+    elif REDIS_FILE in files:
+        result["omitted"].append(REDIS_FILE)
+    for application in (one for one in applications if chosen in ("", one["name"])):
+        name = application["name"]
+        saved, part = manifest.get("applications", {}).get(name), f"{name}.jsonl"
+        if not hosts[name]:
+            if part in files:
+                raise RefusedError(f"Nothing was restored, because no host of {name} is reachable. Run `{command('status')}`.")
+            continue
+        first, jobs = hosts[name][0], {}
+        if saved:
+            jobs[first] = {"application": name}
+        if saved and not only_letters and not is_intact.get(saved["broker"]):
+            jobs |= {host: {"application": name, "runs": saved["runs"]} for host in hosts[name] if host in beats}
+            if history.is_complete([host for host in workers if host in application["hosts"]]):
+                ended = set(history.targets("resume", name)) | (saved["pauses"].keys() - set(application["queues"]))
+                jobs[first]["pauses"] = {queue: pause for queue, pause in saved["pauses"].items() if queue not in ended}
+                result["pauses"][name] = list(jobs[first]["pauses"])
+        if part in files:
+            request = {"only_dead_letters": only_letters, "reschedule": not is_intact.get("rabbitmq")}
+            jobs.setdefault(first, {"application": name})["request"] = request | {"revoked": revoked[name], "purged": purged[name]}
+            result["files"].setdefault(first, []).append(part)
+            result["rabbitmq"] = rabbitmq_host(answers)
+            if groups.get("rabbitmq") and not result["rabbitmq"]:
+                raise RefusedError(f"Nothing was restored, because no RabbitMQ node answers. Run `{command('status')}`.")
+        result["jobs"] |= jobs
+    return result
+
+
+def _totals(results: Sequence[Facts], key: str) -> Counter[str]:
+    return sum((Counter(result[key]) for result in results), Counter())
+
+
+def _age_lines(file: str, taken: float, now: float) -> list[str]:
+    age = f"{datetime.fromtimestamp(taken, UTC):%Y-%m-%d %H:%M} UTC, {duration(now - taken)} ago" if taken else "at an unknown time"
+    return [f"Backup: {file}", f"Taken {age}. Tasks that were sent later are not in it, and are lost if the broker has lost them."]
+
+
+def _outcome_lines(results: Sequence[Facts], check: bool) -> Iterator[str]:
+    added, omitted = _totals(results, "added"), _totals(results, "omitted")
+    numbers = ", ".join(f"{added[kind]} {title}" for kind, title in (ADDED | {"other": "other keys"}).items())
+    if not added:
+        yield "Nothing was restored: the backup has nothing to add."
+    else:
+        yield f"Check mode: nothing was changed. A restore would add {numbers}." if check else f"Restored {numbers}."
+    if omitted:
+        yield f"Skipped tasks and dead letters: {', '.join(f'{count} {SKIPPED[reason]}' for reason, count in omitted.items())}."
+    if added[rules.SET_ASIDE]:
+        yield f"The set-aside tasks may have run since the backup. Review them with `{command('backlog list')}`, and replay or delete them."
+
+
+def _pause_lines(paused: Mapping[str, Sequence[str]], restored: Mapping[str, Sequence[str]]) -> Iterator[str]:
+    for name, queues in paused.items():
+        for queue in sorted(queues):
+            if queue in restored.get(name, ()):
+                yield f"The pause of the queue {queue} of {name} is restored."
+            else:
+                yield f"The queue {queue} of {name} was paused at the backup. That pause is not restored, because it may have been lifted."
+
+
+def report(
+    options: Facts,
+    *,
+    file: str,
+    others: Sequence[str],
+    manifest: Facts,
+    planned: Facts,
+    applications: Sequence[Facts],
+    loaded: Mapping[str, Facts],
+    restored: Mapping[str, Facts],
+    now: float,
+    check: bool,
+) -> dict[str, Any]:
+    """Return the `text` of the report, its `error`, and the IDs of the data that is completely `restored`, by broker.
+
+    Args:
+        options: the validated options.
+        file: the backup.
+        others: the deployment's backups, newest first.
+        manifest: the backup's manifest.
+        planned: the result of `plan`.
+        applications: the deployment's applications.
+        loaded: the result of `redis_load` by host.
+        restored: the result of `_restore_application` by host.
+        now: seconds since the epoch.
+        check: whether the run is in check mode.
+    """
+    redis = loaded.get(planned["redis"], {})
+    results = [(host, restored.get(host, {})) for host in planned["jobs"]] + ([(planned["redis"], redis)] if planned["redis"] else [])
+    errors = [f"{host}: {result.get('msg', 'The restore did not finish.')}" for host, result in results if "added" not in result]
+    if errors:
+        errors.append("Fix the cause, and run the same command again. It adds only what is missing.")
+    done = [result for _, result in results if "added" in result]
+    contents = manifest or {"saved": redis.get("saved", {})}
+    taken = manifest.get("time") or redis.get("created") or backup_time(file)
+    lines = [*_age_lines(file, taken, now), *manifest_lines(contents)]
+    if not errors and not any(count for counts in contents["saved"].values() for kind, count in counts.items() if kind != "results"):
+        earlier = [f"  {other}" for other in others if backup_time(other) < backup_time(file)][:MOST_SHOWN]
+        lines += ["WARNING: This backup contains no tasks and no dead letters.", *(["--file selects an earlier backup:"] * bool(earlier))]
+        lines += earlier
+    lines += _outcome_lines(done, check) if done or not errors else ()
+    paused, commits = dict(redis.get("pauses", {})), {}
+    for host, job in planned["jobs"].items():
+        name = job["application"]
+        saved = manifest.get("applications", {}).get(name, {})
+        paused[name] = [] if options["dead_letters"] else list(saved.get("pauses") or paused.get(name, ()))
+        if saved.get("commit") and restored.get(host, {}).get("commit", saved["commit"]) != saved["commit"]:
+            commits[name] = f"WARNING: {name} now runs the commit {restored[host]['commit'] or '(unknown)'}, not {saved['commit']}."
+    lines += [*_pause_lines(paused, {} if errors else planned["pauses"]), *commits.values()]
+    lines += [f"WARNING: The part {name} was not restored, because the inventory has no hosts for it." for name in planned["omitted"]]
+    is_selective = options["dead_letters"] or (options["application"] and len(applications) > 1)
+    ids = manifest.get("data") or {"redis": ""}
+    return {"text": "\n".join(lines), "error": "\n".join(errors), "restored": {} if errors or is_selective else dict(ids)}

@@ -24,13 +24,14 @@ from ..status.clusters import check_redundancy
 from ..status.hosts import HostState, check_releases, running_releases
 from ..status.unmigrated_tasks import unmigrated_tasks
 from ..stored_data import unread_data, unread_surveys
-from . import history, list_releases
+from . import data_identity, history, list_releases
 from .backup_reports import backup_health
 from .fleet import Answers, Call, Fleet, Host, Report, error_of, outage
 from .runtime_command import in_application
 from .status_expectations import Expectations
 
 APPLICATION_GROUPS = ("celery_worker", "celery_beat")
+NO_BACKUPS = "No backup is configured. To keep tasks and dead letters through a disaster, set redis_backup_recipients."
 
 
 def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
@@ -69,6 +70,9 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
     if first.settings.flag("site_previous_secrets"):
         findings.append(Finding("RotationInterrupted", "", f"A secret rotation was interrupted. Run `{command('rotate')}` to finish it."))
     findings += [Finding("RedisBackupOverdue", "", text) for text in backups["problems"]]
+    identities = {host: results["data identity"] for host, results in answers.items() if "data identity" in results}
+    lost = data_identity.lost_brokers(identities, fleet.deployment["record"])
+    findings += [Finding("DataLost", "", data_identity.loss_text(broker), broker) for broker in lost]
     findings += [Finding("TasksStranded", "", one["text"], one["text"], unknown=one.get("unknown", False)) for one in unread]
     findings += [Finding("TasksStranded", "", text, text) for text in _unmigrated(fleet, answers)]
     findings = [finding for finding in distinct(findings) if not expectations.ignores(finding)]
@@ -112,12 +116,12 @@ def _first_calls(fleet: Fleet, host: Host) -> Iterator[tuple[str, Call]]:
         yield "revisions", _module("celery_deployed")
     if any(map(settings.in_group, APPLICATION_GROUPS)):
         yield "releases", list_releases.request(host)
+    if host.name in model.redis.backup_hosts and settings.flag("redis_backup_recipients"):
+        path = with_role_variables(host.variables, ["redis"])["__site_backup_record"]
+        yield "backup record", _module("redis_backup_record", path=path, deployed_files=model.redis.backup_record_files)
     if settings.in_group("redis"):
         queues = [queue for application in model.site.applications for queue in application.queues]
         yield "unprefixed tasks", _module("unprefixed_tasks", server=model.redis.server, queues=queues)
-        if settings.flag("redis_backup_recipients"):
-            path = with_role_variables(host.variables, ["redis"])["__redis_backup_record"]
-            yield "backup record", _module("redis_backup_record", path=path, deployed_files=model.redis.backup_record_files)
         if settings.is_defined("migrate_broker_url"):
             yield "addresses", Call("run", {"argv": ["hostname", "--all-ip-addresses"]})
 
@@ -138,6 +142,7 @@ def _second_calls(
             "health",
             _module("_health", servers=servers, expected=expected, node=node, firewall=table, purposes=purposes, sent=time.time()),
         )
+        yield "data identity", _module("_data_identity", directory=settings.text("__lock_directory", default=""), **_brokers(host))
     if own := [survey for survey in surveys if host.name in survey["hosts"]]:
         yield "stored tasks", _module("stored_data", surveys=own, mark=host.model.rabbitmq.mark, **_brokers(host))
     if host.settings.is_defined("migrate_broker_url") and host.model.migration.is_host:
@@ -236,7 +241,9 @@ def _backups(fleet: Fleet, answers: Answers) -> dict[str, Any]:
     host = fleet.host(next(iter(found), ""))
     health: dict[str, Any] = {"summary": "", "problems": [], "files": []}
     if not host.settings.flag("redis_backup_recipients"):
-        return health
+        brokers = map(fleet.host, fleet.members("redis", "rabbitmq"))
+        is_unset = [not broker.settings.flag("redis_backup_recipients") for broker in brokers]
+        return health | {"summary": NO_BACKUPS if is_unset and all(is_unset) else ""}
     folder, records = host.model.redis.backup_folder, [result["record"] for result in found.values() if result.get("record")]
     catalog = host.evaluate("lookup('celery_platform.stack._backups', folder, recorded=records)", folder=folder, records=records)
     files = catalog["own"] if catalog["persistent"] else []

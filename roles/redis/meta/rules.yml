@@ -12,7 +12,7 @@ probes:
           preallocated: "{{ __redis.data }}/appendonlydir/*.incr.aof"
       # For `celery-stack backup`, which hosts without a network could not install then.
       packages: "{{ [__redis.package] + (['age'] if redis_backup_recipients else []) }}"
-      paths: ["{{ __redis.state }}", "{{ __redis.state_of_other }}", "{{ __redis_backup_record }}"]
+      paths: ["{{ __redis.state }}", "{{ __redis.state_of_other }}", "{{ __site_backup_record }}"]
       ports: ["{{ __redis.config }}"]
   - name: redis
     module: broker_status

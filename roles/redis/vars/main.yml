@@ -8,9 +8,3 @@ __redis_group_has_cache: "{{ __redis.has_cache or __exporters.cache_hosts | leng
 __redis_unprefixed_users: "{{ redis_users | selectattr('prefix', 'defined') | selectattr('prefix', 'eq', '') }}"
 # Words, some of them in quotes.
 __redis_is_line: '^([^"''\s]|\s|"([^"\\]|\\.)*"(?=\s|$)|''([^''\\]|\\''|\\(?!''))*''(?=\s|$))+$'
-# Encrypted, so anybody may read it there: Ansible fetches it as the user that it logs in as. Only root can write to the folder.
-__redis_backup: /var/lib/celery-platform-backup.rdb.age
-# What each backup holds, which cannot be read from the backup without the private key.
-__redis_backup_index: .contents.json
-# In the directory that the node exporter reads (roles/exporters).
-__redis_backup_record: /etc/celery/celery-platform-redis-backup.prom

@@ -54,6 +54,12 @@ argument_specs:
         type: list
         elements: str
         default: []
+      site_accept_data_loss:
+        description: >-
+          Whether to continue without the data that a broker has lost (C(celery-stack deploy --accept-data-loss)). Set this for one run,
+          not in the inventory.
+        type: bool
+        default: false
       site_disposable_controller:
         description: >-
           Whether the controller loses its files after the run. New secrets, CA keys and backups must then be saved elsewhere before hosts

@@ -426,8 +426,7 @@ def test_rabbitmq_counts_totals_and_refuses_changes_without_delivering(shop, ser
     (row,) = run_json(shop, "count")["tasks"]
     assert (row["queue"], row["task"], row["waiting"], row["scheduled"]) == ("default", None, 1, None)
     assert run_json(shop, "list") == {"set_aside": []}
-    for command in ("set-aside", "replay", "delete"):
-        assert "cannot be set aside on RabbitMQ" in cli(shop, "backlog", command, "works", "--yes", status=1).stderr
+    assert "cannot be set aside on RabbitMQ" in cli(shop, "backlog", "set-aside", "works", "--yes", status=1).stderr
 
     server.lpush(QUEUE, message("flood"))
     set_aside(store)

@@ -87,7 +87,7 @@ redis_operator_password: "{{ vault_redis_operator_password }}"
 # redis_maxmemory: 4gb
 
 # --- Backups ----------------------------------------------------------------------------------------------------
-# `celery-stack backup` encrypts backups of Redis for these age or SSH public keys. Set it to [] to run without backups.
+# `celery-stack backup` encrypts backups for these age or SSH public keys. Set it to [] to run without backups.
 # Run it daily, as docs/runbooks/SaveAndRestore.md describes: `celery-stack status` fails and an alert fires after 26 hours without a
 # backup.
 redis_backup_recipients: [ssh-ed25519 PASTE-YOUR-PUBLIC-KEY backup@example.org]

@@ -21,6 +21,9 @@ site_keep_release: false
 # Applications whose waiting tasks, dead letters and results a run may make unreachable or unreadable (`celery-stack deploy --abandon
 # orders`). The data is not deleted. Set this for one run, not in the inventory.
 site_abandon_data: []
+# Whether to continue without the data that a broker has lost (`celery-stack deploy --accept-data-loss`). Set this for one run, not in the
+# inventory.
+site_accept_data_loss: false
 # Whether the controller loses its files after the run. New secrets, CA keys and backups must then be saved elsewhere before hosts rely on
 # them. True by default in a CI or AWX job.
 site_disposable_controller: "{{ lookup('celery_platform.stack._runs_in_job') }}"

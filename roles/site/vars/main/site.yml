@@ -68,7 +68,11 @@ site_monitor_runtime_settings:
   timezone: "{{ celery_app_timezone }}"
 # The collection's directory on the controller.
 __site_collection: "{{ '.' | celery_platform.stack.collection_path }}"
-# The backups of Redis on the controller.
+# The part of a backup for Redis, and the start of the other parts' paths. They are encrypted, so Ansible's login may read them.
+__site_backup_part: /var/lib/celery-platform-backup.rdb.age
+# In the directory that the node exporter reads (roles/exporters).
+__site_backup_record: /etc/celery/celery-platform-redis-backup.prom
+# The backups on the controller.
 __site_backup_catalog: "{{ lookup('celery_platform.stack._backups', __redis.backup_folder, recorded=__redis.backup_records,
   file=redis_restore_file | default(''), origin=redis_restore_origin | default('')) }}"
 # The characters that systemd refuses in an environment (plugins/plugin_utils/syntax/escape.py, environment_file).

@@ -35,10 +35,10 @@ from celery_platform._core.messages import storable
 from celery_platform._core.outcomes import REJECTED
 from celery_platform._core.urls import parse_nodes
 from celery_platform._dead_letters.model import PARKED_HEADER, RUNS_HEADER, UNREADABLE_ERRORS, DeadLetter, Original, unreadable_letter
-from celery_platform._dead_letters.rabbitmq_store import windowed
+from celery_platform._dead_letters.rabbitmq_store import RabbitStore, windowed
 from celery_platform._dead_letters.selection import store_for
 from celery_platform._dead_letters.store import Store
-from celery_platform._operations import backlog
+from celery_platform._operations import backlog, rabbitmq_set_aside
 from celery_platform._operations.pausing import move_pauses
 from celery_platform._operations.revocation import copy_revokes
 from celery_platform.exceptions import BadSettings, PlatformError
@@ -126,13 +126,16 @@ def transfer(url: str, password: str, app: Celery, store: Store, settings: Setti
     if copied:
         moved["dead-letters"] += source_store.remove(copied)
     problems = [f"{len(refused)} messages remain in the source broker, because {'; '.join(refused[:20])}"] if refused else []
+    if isinstance(source_store, RabbitStore):
+        with rabbitmq_set_aside.reading(source_store) as tasks, backlog.adding(store, settings) as add:
+            moved.update("set-aside" for _ in rabbitmq_set_aside.take(store, tasks, add))
     if set_aside := backlog.set_aside_tasks(source_settings).total():
         if settings.uses_redis_broker:
             with backlog.open_store(source_settings) as old, backlog.open_store(settings) as new:
                 moved["set-aside"] += old.move_to(new, settings.confirm_replicas, settings.confirm_timeout)
         else:
             problems.append(
-                f"{set_aside} set-aside tasks remain in the source broker, because RabbitMQ cannot hold them. Switch back to that broker, "
+                f"{set_aside} set-aside tasks remain in the source broker, because they are not moved to RabbitMQ. Switch back to it, "
                 "run `celery-platform backlog replay NAME` or `celery-platform backlog delete NAME`, and move the tasks again."
             )
     if undeclared:
@@ -292,6 +295,11 @@ def _send(original: Original, store: Store) -> None:
     eta = original.headers.get("eta")
     # As in a worker, an ETA without a time zone is in UTC.
     delay = math.ceil(maybe_make_aware(maybe_iso8601(eta)).timestamp() - time.time()) if eta else 0
+    store.send(readdressed(original), max(0, delay))
+
+
+def readdressed(original: Original) -> Original:
+    """Return a copy that this process can publish to the task's queue."""
     # RabbitMQ accepts only the login of the publisher.
     properties = {name: value for name, value in original.properties.items() if name != "user_id"}
-    store.send(replace(original, exchange=original.queue, routing_key=original.queue, properties=properties), max(0, delay))
+    return replace(original, exchange=original.queue, routing_key=original.queue, properties=properties)

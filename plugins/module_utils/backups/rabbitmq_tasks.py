@@ -1,0 +1,84 @@
+"""Read the countdowns, the paused queues and the held and set-aside tasks of a vhost, without delivering them. See rabbitmq/survey.py."""
+
+from __future__ import annotations
+
+import base64
+import os
+import subprocess
+import tempfile
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from ..formats import recovery_rules as rules
+from ..formats.layout import DELAY_PROBES, LANE, PAUSE_PREFIX, SET_ASIDE_QUEUE
+from ..rabbitmq import programs
+from ..rabbitmq.cli import Rabbit, RabbitError
+from ..rabbitmq.erlang import script
+from ..rabbitmq.survey import DELAY, DELAY_LEVELS, DELAY_QUEUE
+
+#: In the direction in which countdowns travel, so that none moves into a queue that has been read.
+DELAY_QUEUES = [f"celery_delayed_{level}" for level in reversed(range(DELAY_LEVELS))]
+
+
+class Task(NamedTuple):
+    """A message. Its `properties` and its `body` are in base64."""
+
+    kind: str
+    queue: str
+    id: str
+    properties: str
+    body: str
+
+    @property
+    def line(self) -> str:
+        """The task's line in a backup."""
+        return rules.line(self.kind, queue=self.queue, properties=self.properties, body=self.body)
+
+
+def _text(field: str) -> str:
+    return base64.b64decode(field).decode(errors="replace")
+
+
+def _task(fields: list[str]) -> Task:
+    name, key, id_ = map(_text, fields[:3])
+    if DELAY_QUEUE.fullmatch(name):
+        return Task(rules.SCHEDULED, DELAY.sub("", key), id_, *fields[3:])
+    lane = LANE.fullmatch(name)
+    return Task(rules.SET_ASIDE if name == SET_ASIDE_QUEUE else rules.QUEUED, lane[1] if lane else name, id_, *fields[3:])
+
+
+def read(rabbit: Rabbit, vhost: str, queues: Sequence[str], unread: Counter[str], only_ids: bool = False) -> Iterator[Task]:
+    """Yield the tasks. `unread` receives the number of other tasks in each queue that exists, which are on their way to a worker.
+
+    Raises:
+        RabbitError: if the node does not answer, or a queue has no leader.
+    """
+    program = script(
+        programs.PEEK,
+        programs.SAVE_TASKS,
+        VHost=vhost,
+        Names=[*DELAY_QUEUES, *queues, SET_ASIDE_QUEUE],
+        Read=[*DELAY_QUEUES, SET_ASIDE_QUEUE],
+        OnlyIDs=int(only_ids),
+        PausePrefix=PAUSE_PREFIX,
+        LanePattern=f"^{LANE.pattern}$",
+    )
+    command, environment = [*rabbit.program(), "eval", program], os.environ | {"LC_ALL": "C.UTF-8"}
+    with (
+        tempfile.TemporaryFile("w+") as errors,
+        subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors, env=environment, text=True) as node,  # noqa: S603
+    ):
+        for line in node.stdout or ():
+            tag, *fields = line.rstrip("\n").split(" .")
+            if tag == "queue":
+                name, state, count = map(_text, fields)
+                # A queue without a leader reports zero messages.
+                if state != "running":
+                    raise RabbitError(f"the queue {name} of the vhost {vhost} is not running (state: {state})")
+                unread[name] += int(count)
+            elif tag == "message" and (task := _task(fields)).queue not in DELAY_PROBES.values():
+                yield task
+        if node.wait():
+            errors.seek(0)
+            raise RabbitError(f"rabbitmqctl eval on {rabbit.node}: {errors.read(500).strip()}")

@@ -1,0 +1,68 @@
+#!/usr/bin/python
+"""Ansible module `_data_identity`: read or store the IDs of the brokers' data, and the host's record of them."""
+
+from __future__ import annotations
+
+DOCUMENTATION = r"""
+module: _data_identity
+short_description: Read or store the IDs of the brokers' data, and the host's record of them (internal)
+description: A broker that does not answer is left out of the result.
+options:
+  directory: {description: "The directory of the audit log, if a test has moved it. The record is then beside it.", type: str, default: ""}
+  rabbitmq: {description: The name of this host's RabbitMQ node., type: str}
+  assign: {description: "The IDs to store, by broker.", type: dict, default: {}}
+  record: {description: The record to store., type: dict}
+  history: {description: Whether to return the audit log., type: bool, default: false}
+extends_documentation_fragment: celery_platform.stack.redis_server.optional
+author: Celery Platform
+"""
+
+RETURN = r"""
+live: {description: "The ID in each broker of this host; empty if it has none. A Redis replica is left out.", returned: always, type: dict}
+record: {description: The host's record., returned: always, type: dict}
+runs: {description: The runs in the audit log., returned: always, type: list}
+can_encrypt: {description: Whether C(age) is installed., returned: always, type: bool}
+"""
+
+import json
+import shutil
+import sys
+from contextlib import suppress
+
+from ..module_utils.backups import data_identity
+from ..module_utils.host import audit_log
+from ..module_utils.host.deployment_record import MARKER
+from ..module_utils.host.systemd_units import replace_file
+from ..module_utils.host.unlogged_module import UnloggedModule
+from ..module_utils.rabbitmq.cli import Rabbit, RabbitError, registered_names
+from ..module_utils.redis.client import SERVER, RedisError
+
+
+def main() -> None:
+    """Run the module."""
+    arguments = {
+        "directory": {"type": "str", "default": ""},
+        "redis": SERVER | {"required": False},
+        "rabbitmq": {"type": "str"},
+        "assign": {"type": "dict", "default": {}},
+        "record": {"type": "dict"},
+        "history": {"type": "bool", "default": False},
+    }
+    module = UnloggedModule(arguments, supports_check_mode=True)
+    params, live = module.params, {}
+    path = (f"{params['directory']}.deployment" if params["directory"] else MARKER) + data_identity.RECORD_SUFFIX
+    assign = {} if module.check_mode else params["assign"]
+    with suppress(OSError, RedisError):
+        if params["redis"] and (found := data_identity.in_redis(params["redis"], assign.get("redis", ""))) is not None:
+            live["redis"] = found
+    with suppress(RabbitError):
+        if params["rabbitmq"] and shutil.which("rabbitmqctl") and registered_names():
+            live["rabbitmq"] = data_identity.in_rabbitmq(Rabbit(module, params["rabbitmq"]), assign.get("rabbitmq", ""))
+    if params["record"] and not module.check_mode:
+        replace_file(path, json.dumps(params["record"], indent=1, sort_keys=True) + "\n")
+    runs = audit_log.Store(params["directory"] or audit_log.DIRECTORY).history(sys.maxsize) if params["history"] else []
+    module.exit_json(changed=False, live=live, record=data_identity.read_record(path), runs=runs, can_encrypt=bool(shutil.which("age")))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,71 @@
+#!/usr/bin/python
+"""Ansible module `_restore_application`: restore an application's pauses, its part of a RabbitMQ backup, and beat's last runs."""
+
+from __future__ import annotations
+
+DOCUMENTATION = r"""
+module: _restore_application
+short_description: Restore an application's pauses, its part of a RabbitMQ backup, and beat's last runs (internal)
+description: Runs in the application's active release. In check mode, it only counts.
+options:
+  application: {description: The name of the application., type: str, required: true}
+  path: {description: "The decrypted part, in a directory that only root can enter. It is read if O(request) is set.", type: path}
+  request: {description: "The fields of C(Request) in the runtime package's C(_operations/recovery.py).", type: dict}
+  pauses: {description: "The pauses to restore, by queue.", type: dict, default: {}}
+  runs: {description: "The Unix times of each periodic task's last and next run, for this host's beat.", type: dict, default: {}}
+author: Celery Platform
+"""
+
+RETURN = r"""
+added: {description: "The numbers that were added, by kind.", returned: success, type: dict}
+omitted: {description: "The numbers that were skipped, by reason.", returned: success, type: dict}
+commit: {description: The commit that the application runs., returned: success, type: str}
+"""
+
+from typing import Any
+
+from ansible.module_utils.basic import AnsibleModule
+
+from ..module_utils.backups import application
+from ..module_utils.releases.application_script import ScriptError
+from ..module_utils.releases.deployed_revision import current_revisions
+
+
+def work(params: dict[str, Any], check: bool) -> dict[str, Any]:
+    """Return the module's result. Raises ScriptError or OSError."""
+    name = params["application"]
+    if not (revision := current_revisions().get(name)):
+        raise ScriptError("it is not deployed on this host")
+    result = {"added": {}, "omitted": {}, "commit": revision.origin().get("commit", "")}
+    if not check:
+        for queue, details in params["pauses"].items():
+            application.pause(name, queue, details)
+    if params["request"]:
+        result |= application.restore_tasks(name, params["path"], params["request"] | {"dry_run": check})
+    if not check:
+        application.continue_schedule(name, params["runs"])
+    return result
+
+
+def main() -> None:
+    """Run the module."""
+    arguments = {
+        "application": {"type": "str", "required": True},
+        "path": {"type": "path"},
+        "request": {"type": "dict"},
+        "pauses": {"type": "dict", "default": {}},
+        "runs": {"type": "dict", "default": {}},
+    }
+    module = AnsibleModule(arguments, supports_check_mode=True)
+    name = module.params["application"]
+    try:
+        result = work(module.params, module.check_mode)
+    except application.OldRelease:
+        module.fail_json(msg=f"Cannot restore the tasks of {name}, because an earlier version built its release. Deploy the application.")
+    except (OSError, ScriptError) as error:
+        module.fail_json(msg=f"Cannot restore the tasks of {name}: {error}")
+    module.exit_json(changed=bool(result["added"] or module.params["pauses"]), **result)
+
+
+if __name__ == "__main__":
+    main()

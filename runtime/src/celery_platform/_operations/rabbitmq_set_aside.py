@@ -1,0 +1,88 @@
+"""Stores set-aside tasks in one RabbitMQ queue. Only a restore adds to it, because waiting tasks cannot be picked out of a queue."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from typing import Any, NamedTuple
+
+from amqp.exceptions import AccessRefused, NotFound
+from kombu.entity import Exchange, Queue
+
+from celery_platform._brokers import writes
+from celery_platform._brokers.rabbitmq.browsing import Snapshot
+from celery_platform._brokers.redis.message import bounded_name
+from celery_platform._brokers.redis.set_aside import Group
+from celery_platform._core import layout
+from celery_platform._dead_letters.model import Original
+from celery_platform._dead_letters.rabbitmq_store import DELIVERY_LIMIT, RabbitStore, windowed
+
+#: The header with the task's queue and the Unix time at which it was set aside, separated by a space.
+ORIGIN_HEADER = "celery_platform_set_aside"
+QUEUE = Queue(
+    layout.SET_ASIDE_QUEUE,
+    Exchange(layout.DEAD_LETTERS, type="direct"),
+    routing_key=layout.SET_ASIDE_QUEUE,
+    queue_arguments={"x-queue-type": "quorum", "x-delivery-limit": DELIVERY_LIMIT},
+)
+
+
+class SetAsideTask(NamedTuple):
+    """A set-aside task, and the delivery that holds it."""
+
+    original: Original
+    since: float
+    message: Any
+
+    @property
+    def group(self) -> Group:
+        """The queue and the name by which `backlog` selects the task. All priorities share a group."""
+        return Group(self.original.queue, 0, bounded_name(self.original.task))
+
+
+def add(store: RabbitStore, original: Original, now: float) -> None:
+    """Set a task aside. Raises the errors of kombu and py-amqp."""
+    marked = replace(original, headers=original.headers | {ORIGIN_HEADER: f"{original.queue} {now:.0f}"})
+
+    def publish(copy: Original) -> None:
+        store.publish_copy(copy, exchange=QUEUE.exchange, routing_key=QUEUE.routing_key, declare=[QUEUE])
+
+    marked.publish(publish)
+
+
+def _task(message: Any) -> SetAsideTask:
+    queue, _, since = str((message.headers or {}).get(ORIGIN_HEADER, "?")).partition(" ")
+    return SetAsideTask(Original.of(message, queue).without(ORIGIN_HEADER), int(since) if since.isdecimal() else 0, message)
+
+
+@contextmanager
+def reading(store: RabbitStore) -> Iterator[list[SetAsideTask]]:
+    """Yield all set-aside tasks. Those whose message the block acknowledges are removed.
+
+    Raises:
+        QueueInUse: if another command is reading them.
+        OutcomeUnknown: if RabbitMQ does not confirm the removals.
+    """
+    with store.app.connection_for_write(heartbeat=0) as connection:
+        connection.ensure_connection(max_retries=max(1, len(connection.alt)))
+        try:
+            snapshot = Snapshot(QUEUE(connection.channel()))
+        except (AccessRefused, NotFound) as error:
+            # A broker that others run may lack the queue. RabbitMQ also answers 404 for a queue that is down.
+            if isinstance(error, NotFound) and "no queue" not in str(error):
+                raise
+            yield []
+            return
+        try:
+            yield list(map(_task, snapshot.messages))
+        finally:
+            with writes.unknown_if_interrupted("Set-aside tasks may have been removed"):
+                snapshot.confirm_removals()
+
+
+def take(store: object, tasks: list[SetAsideTask], write: Callable[[Original], object]) -> Iterator[SetAsideTask]:
+    """Pass each task to a function that writes to `store`, and yield the task once it is removed. An interruption may duplicate tasks."""
+    for task, _ in windowed(store, tasks, lambda one: write(one.original)):
+        task.message.ack()
+        yield task

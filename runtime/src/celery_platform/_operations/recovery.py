@@ -1,0 +1,159 @@
+"""Saves the part of RabbitMQ's data that an application can read, and restores a backup of RabbitMQ into either broker.
+
+_core/recovery_rules.py describes the lines. A restore only adds data, and skips what the broker has, so it can be repeated.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+import time
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
+import amqp
+from celery import Celery
+from kombu.transport import pyamqp
+
+from celery_platform._brokers.errors import BROKER_ERRORS
+from celery_platform._control.revoke_stores import is_missing, revoke_store
+from celery_platform._control.revokes import READ_WAIT
+from celery_platform._control.scheduled_tasks import ScheduledTasks
+from celery_platform._core import recovery_rules as rules
+from celery_platform._core.layout import DEAD_LETTER_DIGEST
+from celery_platform._dead_letters.model import UNREADABLE_ERRORS, DeadLetter, Original
+from celery_platform._dead_letters.rabbitmq_store import RabbitStore, windowed
+from celery_platform._dead_letters.store import DocumentStore, Store
+from celery_platform._operations import backlog, rabbitmq_set_aside, transfer
+from celery_platform.settings import Settings
+
+#: Saved items that cannot be decoded.
+UNREADABLE = "unreadable"
+
+
+@dataclass(frozen=True)
+class Request:
+    """What the controller knows about a restore."""
+
+    #: Whether future countdowns are scheduled again. If the broker has not lost its data, a missing countdown was cancelled or run early.
+    reschedule: bool = True
+    only_dead_letters: bool = False
+    #: Task IDs from the history of operations.
+    revoked: list[str] = field(default_factory=list)
+    purged: list[str] = field(default_factory=list)
+    #: The IDs of the tasks in RabbitMQ's delay queues and paused queues, which an application cannot read.
+    present: list[str] = field(default_factory=list)
+    dry_run: bool = False
+
+
+def _stored_revokes(app: Celery, settings: Settings) -> list[str]:
+    revokes = revoke_store(app, settings)
+    try:
+        return revokes.read(READ_WAIT) if revokes else []
+    except BROKER_ERRORS as error:
+        if is_missing(error):
+            return []
+        raise
+
+
+def saved_lines(app: Celery, store: Store, settings: Settings) -> Iterator[str]:
+    """Yield the lines for the revokes and the dead letters. Raises the errors of kombu and its drivers."""
+    for revoke in _stored_revokes(app, settings):
+        yield rules.line(rules.REVOKE, revoke=revoke)
+    documents = DocumentStore(app)
+    for letter in store.list():
+        yield rules.line(rules.DEAD_LETTERS, document=documents.write(letter))
+
+
+def _original(saved: dict[str, Any]) -> Original:
+    raw = amqp.Message(base64.b64decode(saved["body"]))
+    raw._load_properties(raw.CLASS_ID, base64.b64decode(saved["properties"]), 0)
+    raw.delivery_info = {"delivery_tag": 0}
+    message = pyamqp.Message(raw)
+    queue = saved["queue"]
+    if saved["saved"] == rules.SET_ASIDE:
+        queue = str(message.headers.get(rabbitmq_set_aside.ORIGIN_HEADER, "?")).partition(" ")[0]
+    return transfer.readdressed(Original.of(message, queue).without(rabbitmq_set_aside.ORIGIN_HEADER))
+
+
+class Restore:
+    """One restore of an application's lines. Methods raise the errors of kombu and its drivers."""
+
+    def __init__(self, app: Celery, store: Store, settings: Settings, request: Request) -> None:
+        self._app, self._store, self._settings, self._request = app, store, settings, request
+        #: Numbers by kind, and by the reason for skipping.
+        self.added: Counter[str] = Counter()
+        self.skipped: Counter[str] = Counter()
+        self._revokes = {*_stored_revokes(app, settings), *map(json.dumps, request.revoked)}
+        self._new_revokes: list[str] = []
+        self._purged = set(request.purged)
+        self._letters = {letter.key for letter in store.list()}
+        self._tasks = {*request.present, *self._waiting_ids(), *(DEAD_LETTER_DIGEST.sub("", key) for key in self._letters)}
+
+    def _waiting_ids(self) -> Iterator[str]:
+        if isinstance(self._store, RabbitStore):
+            with rabbitmq_set_aside.reading(self._store) as tasks:
+                yield from (task.original.id for task in tasks)
+            return
+        with self._app.pool.acquire(block=True) as connection, connection.default_channel.conn_or_acquire() as client:
+            yield from (task.id for task in ScheduledTasks(connection.default_channel, client, self._app.amqp.queues).list())
+        with backlog.open_store(self._settings) as set_aside:
+            yield from set_aside.task_ids()
+
+    def run(self, lines: Iterable[str]) -> None:
+        """Add what the broker lacks. The revokes must precede the tasks."""
+        with backlog.adding(self._store, self._settings) as set_aside:
+            steps = filter(None, (self._step(json.loads(text), set_aside) for text in lines))
+            if self._request.dry_run:
+                self.added.update(kind for kind, _ in steps)
+                return
+            self.added.update(kind for (kind, _), _ in windowed(self._store, steps, lambda step: step[1]()))
+        if self._new_revokes and (revokes := revoke_store(self._app, self._settings)):
+            revokes.add(self._new_revokes)
+
+    def _step(self, saved: dict[str, Any], set_aside: Callable[[Original], None]) -> tuple[str, Callable[[], object]] | None:
+        """Return the kind under which an item is restored, and the function that writes it. None if it is skipped."""
+        if saved["saved"] == rules.REVOKE:
+            if saved["revoke"] not in self._revokes and not self._request.only_dead_letters:
+                self._revokes.add(saved["revoke"])
+                self._new_revokes.append(saved["revoke"])
+            return None
+        try:
+            if saved["saved"] == rules.DEAD_LETTERS:
+                letter = DocumentStore(self._app).read(saved["document"])
+                return (rules.DEAD_LETTERS, partial(self._store.add, letter)) if self._wants_letter(letter) else None
+            if self._request.only_dead_letters:
+                return None
+            original = _original(saved)
+        except UNREADABLE_ERRORS:
+            self.skipped[UNREADABLE] += 1
+            return None
+        if not self._wants_task(original):
+            return None
+        is_future = saved["saved"] == rules.SCHEDULED and rules.due_time(original.headers) > time.time()
+        if is_future and self._request.reschedule and original.queue in self._app.amqp.queues:
+            return rules.SCHEDULED, partial(transfer.deliver, original, self._store)
+        return rules.SET_ASIDE, partial(set_aside, original)
+
+    def _wants_letter(self, letter: DeadLetter) -> bool:
+        if letter.key in self._letters:
+            self.skipped[rules.PRESENT] += 1
+            return False
+        if not self._purged.isdisjoint((rules.ALL, letter.id)):
+            self.skipped[rules.PURGED] += 1
+            return False
+        return True
+
+    def _wants_task(self, original: Original) -> bool:
+        # A countdown that moved to the next delay queue during the backup was saved twice.
+        if original.id in self._tasks:
+            self.skipped[rules.PRESENT] += 1
+            return False
+        self._tasks.add(original.id)
+        if rules.is_revoked(original.headers, self._revokes):
+            self.skipped[rules.REVOKED] += 1
+            return False
+        return True

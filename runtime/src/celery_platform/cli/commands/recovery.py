@@ -1,0 +1,39 @@
+"""`celery-platform recovery`: the part of `celery-stack backup` and `celery-stack restore` that runs in the application."""
+
+from __future__ import annotations
+
+import json
+import sys
+
+import click
+
+from celery_platform.cli._answers import print_answer
+from celery_platform.cli.console import open_deployment, read_settings
+
+
+@click.group(hidden=True)
+def recovery() -> None:
+    """Save and restore the data of RabbitMQ."""
+
+
+@recovery.command()
+def save() -> None:
+    """Print the revokes and the dead letters."""
+    from celery_platform._operations.recovery import saved_lines
+
+    with open_deployment() as (app, store):
+        # The application may have printed an incomplete line.
+        sys.stdout.write("\n")
+        sys.stdout.writelines(saved_lines(app, store, read_settings()))
+
+
+@recovery.command()
+def restore() -> None:
+    """Read a request and then the lines of a backup from standard input, and add their data to the broker."""
+    from celery_platform._operations.recovery import Request, Restore
+
+    request = Request(**json.loads(sys.stdin.readline()))
+    with open_deployment() as (app, store):
+        restoring = Restore(app, store, read_settings(), request)
+        restoring.run(sys.stdin)
+    print_answer({"added": restoring.added, "omitted": restoring.skipped})

@@ -1,0 +1,86 @@
+"""The detection of lost data, and the decisions of a restore."""
+
+import pytest
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import data_identity, restore
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.options import RefusedError
+
+DEPLOYMENT = {"id": "abc"}
+RECORD = {"deployment": "abc", "time": 1, "brokers": {"redis": {"id": "old", "hosts": ["a"]}}}
+MASTER = {"rank": 1, "replicas": 0}
+
+
+def identity(live, record=RECORD, hosts=("a",), **given):
+    """Plan with one answer for each ID in `live`."""
+    answers = {str(number): {"live": {"redis": id_}, "record": record} for number, id_ in enumerate(live)}
+    facts = {"backed_up": {}, "restored": {}, "accept": False, "moves": False} | given
+    return data_identity.plan({}, answers=answers, deployment=DEPLOYMENT, groups={"redis": hosts, "rabbitmq": []}, **facts)
+
+
+@pytest.mark.parametrize(
+    ("live", "given", "is_lost"),
+    [
+        pytest.param([""], {}, True, id="empty broker"),
+        pytest.param([""], {"record": {}, "backed_up": {"redis": "old"}}, True, id="all hosts lost"),
+        pytest.param(["old"], {"backed_up": {"redis": "older"}}, True, id="backups copied after the deploy"),
+        pytest.param([""], {"moves": True}, True, id="move-broker after a loss"),
+        pytest.param(["", "old"], {}, False, id="failover"),
+        pytest.param([], {}, False, id="broker down"),
+        pytest.param([""], {"record": {}}, False, id="upgrade"),
+        pytest.param([""], {"record": RECORD | {"deployment": "other"}}, False, id="moved host"),
+        pytest.param([""], {"moves": True, "hosts": ["b"]}, False, id="planned move"),
+        pytest.param([""], {"accept": True}, False, id="accepted"),
+        pytest.param([""], {"restored": {"redis": "old"}}, False, id="restored"),
+    ],
+)
+def test_loss_is_detected(live, given, is_lost):
+    assert bool(identity(live, **given)["losses"]) == is_lost
+
+
+def test_accepted_loss_of_all_hosts_is_not_reported_again():
+    accepted = identity([""], record={}, backed_up={"redis": "old"}, accept=True)
+    record = RECORD | {"brokers": accepted["brokers"]}
+
+    assert not identity([accepted["assign"]["redis"]], record=record, backed_up={"redis": "old"})["losses"]
+
+
+def test_id_that_the_broker_did_not_store_is_not_expected():
+    assert data_identity.confirm({}, answers={}, assigned={}, deployment=DEPLOYMENT, planned=identity([""], record={}))["record"] == {}
+
+
+def run(operation, details="", started="2027-01-02T00:00:00Z"):
+    return {"operation": operation, "details": f"shop: {details}", "started": started, "outcome": "succeeded"}
+
+
+def plan(runs=(), live="", roles=None, dead_letters=False):
+    saved = {"broker": "redis", "runs": {}, "pauses": {"mail": {}, "batch": {}}}
+    manifest = {"time": 1_798_761_600, "data": {"redis": "old"}, "applications": {"shop": saved}}
+    return restore.plan(
+        {"application": None, "dead_letters": dead_letters},
+        file="backup",
+        decrypted={"manifest": manifest, "files": [restore.REDIS_FILE]},
+        roles=roles or {"a": MASTER},
+        answers={"a": {"live": {"redis": live}, "runs": runs}},
+        groups={"redis": ["a"], "celery_worker": ["a"]},
+        applications=[{"name": "shop", "hosts": ["a"], "queues": ["mail", "batch"]}],
+    )
+
+
+def test_restore_follows_the_history():
+    earlier = run("revoke", "before", "2026-01-01T00:00:00Z")
+    runs = [earlier, run("revoke", "one --terminate"), run("resume", "mail"), run("dead-letters purge", "x y")]
+
+    found = plan(runs)
+
+    assert (found["selection"]["revoked"], found["selection"]["purged"]) == ({"shop": ["one"]}, {"shop": ["x", "y"]})
+    assert (found["pauses"], found["selection"]["reschedule"]) == ({"shop": ["batch"]}, True)
+    assert plan(runs, dead_letters=True)["selection"]["purged"] == {"shop": []}
+    # Without the earlier run, the history may lack a resume.
+    assert plan(runs[1:])["pauses"] == {}
+    intact = plan(runs, live="old")
+    assert (intact["pauses"], intact["selection"]["reschedule"]) == ({}, False)
+
+
+@pytest.mark.parametrize(("roles", "error"), [({"a": MASTER, "b": MASTER}, "Several hosts"), ({"a": {"msg": "refused"}}, "a: refused")])
+def test_restore_needs_exactly_one_master(roles, error):
+    with pytest.raises(RefusedError, match=error):
+        plan(roles=roles)
