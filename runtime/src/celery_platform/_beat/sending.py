@@ -22,6 +22,7 @@ from kombu.exceptions import OperationalError
 from celery_platform._beat import entries, runs
 from celery_platform._beat.broker_probe import BrokerProbe, disconnect
 from celery_platform._beat.lock import Lock
+from celery_platform._beat.run_log import RunLog
 from celery_platform._compat import extensions
 from celery_platform._core.sd_notify import notify
 from celery_platform.settings import Settings
@@ -48,6 +49,7 @@ class Sender:
         #: Whether entries may be overdue: from the start or an outage until the scheduler is idle.
         self.is_catching_up = True
         self.is_connected = False
+        self.run_log: RunLog | None = None
         #: A custom `reserve` may prepare or claim the run, so it must precede the task, as it does on plain Celery.
         self.defers_reserve = not entries.overrides(type(scheduler), "reserve")
 
@@ -119,6 +121,8 @@ class Sender:
             advanced = scheduler._reserve_now(entry)
             # The scheduler has taken `entry` for the result of `reserve`.
             vars(entry).update(getattr(advanced, "__dict__", {}))
+            if self.run_log:
+                self.run_log.add(advanced)
         if scheduler.should_sync():
             scheduler._do_sync()
 

@@ -25,6 +25,7 @@ from celery_platform._beat.broker_probe import BrokerProbe, disconnect
 from celery_platform._beat.embedded import EmbeddedBeat
 from celery_platform._beat.entries import DJANGO, FILE, REDBEAT, kind_of, overrides
 from celery_platform._beat.lock import ATTEMPTS, TIMEOUT, LastRuns, Lock, RedBeatLock
+from celery_platform._beat.run_log import RunLog
 from celery_platform._beat.sending import ConfirmingScheduler, Sender
 from celery_platform._brokers import connections
 from celery_platform._compat import extras
@@ -126,11 +127,19 @@ def _program_class(base: Any) -> type:
     return base if overrides(base, "install_sync_handler") else Beat
 
 
+def _saves_each_run(scheduler: Scheduler) -> bool:
+    """Return whether a scheduler rewrites Celery's own schedule file after each task, and does nothing else when it saves."""
+    return isinstance(scheduler, PersistentScheduler) and scheduler.sync_every_tasks == 1 and not overrides(type(scheduler), "sync")
+
+
 def _control_ticks(scheduler: Scheduler, settings: Settings, probe: BrokerProbe, lock: Lock | None) -> None:
     tick, sender, last_runs = scheduler.tick, Sender(scheduler, settings, probe, lock), None
     kind = kind_of(type(scheduler))
     if lock and kind == REDBEAT:
         scheduler.lock = RedBeatLock(lock)
+    if _saves_each_run(scheduler) and sender.defers_reserve:
+        sender.run_log, scheduler.sync_every_tasks = RunLog(scheduler), 0
+        sender.run_log.recover()
     if lock and kind == FILE:
         last_runs = LastRuns(lock.client, f"{settings.key_prefix}beat:last-runs", scheduler)
         last_runs.load()
