@@ -12,7 +12,7 @@ from celery_platform._control import ping
 from celery_platform._core import run_records
 from celery_platform._core.outcomes import Outcome
 from celery_platform._core.run_records import DAY, HOUR, MAX_NAMES, OTHERS, WEEK, Tallies, bucket, percentile
-from celery_platform._observability import run_files, run_recorder, run_summary
+from celery_platform._observability import run_files, run_recorder, run_summary, run_totals
 from celery_platform._observability.regressions import Trial, failing_tasks, repaired_tasks
 from celery_platform._observability.restored_release import RestoredRelease, evidence
 from celery_platform._observability.run_recorder import Recorder
@@ -375,7 +375,7 @@ def test_hours_are_merged_without_loss_and_deleted_after_a_week(tmp_path):
 
     run_files.tidy(tmp_path, START + DAY)
 
-    assert sorted(path.name for path in tmp_path.iterdir()) == [f"{START}.jsonl", f"{START + HOUR}.jsonl"]
+    assert sorted(path.name for path in tmp_path.glob("1*")) == [f"{START}.jsonl", f"{START + HOUR}.jsonl"]
     assert (totals(tmp_path)["mail"].to_json(), expected["succeeded"], expected["failed"]) == (expected, 181, 90)
     periods = [(period.release, period.minutes.bit_count()) for period in run_records.read(tmp_path, 0, 2**40)]
     assert periods == [("one", 60), ("one", 30), ("two", 1)]
@@ -453,3 +453,25 @@ def test_worker_with_long_tasks_may_restart_once_during_its_test(monkeypatch, up
     monkeypatch.setattr(run_summary, "ask", lambda *_, **__: next(replies))
     (answer,) = [one for number in range(len(uptimes)) for one in ping._judge_busy(None, ["one"], seen, number == len(uptimes) - 1)]
     assert (answer.error.partition(",")[0], isinstance(answer, ping.UntestedPing)) == (error, not error)
+
+
+def test_start_reads_the_sums_instead_of_the_records_and_counts_each_run_once(tmp_path, monkeypatch):
+    for hour in range(30):
+        worker(tmp_path, "old", "sse", START + hour * HOUR)
+    now, parsed, parse = START + 30 * HOUR, [], run_records.Period.from_line
+    run_totals.read(tmp_path, now)
+    monkeypatch.setattr(run_records.Period, "from_line", lambda line: parsed.append(line) or parse(line))
+
+    (period,) = run_totals.read(tmp_path, now + 1)
+
+    assert (len(parsed), period.tasks["mail"].succeeded, period.tasks["mail"].failed) == (1, 60, 30)
+
+
+@pytest.mark.parametrize("damage", [lambda content: b"", lambda content: content[:-9], lambda content: content.splitlines()[0]])
+def test_damaged_sums_are_calculated_again(tmp_path, damage):
+    worker(tmp_path, "old", "sse", START)
+    expected, path = run_totals.read(tmp_path, START + HOUR), tmp_path / run_totals.FILE_NAME
+
+    path.write_bytes(damage(path.read_bytes()))
+
+    assert run_totals.read(tmp_path, START + HOUR) == expected

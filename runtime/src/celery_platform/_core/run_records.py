@@ -226,6 +226,9 @@ def read(directory: Path, since: float, until: float, open_file: Callable[[Path]
             with suppress(OSError), open_file(path) as file:
                 for line in file.read(MAX_FILE).splitlines():
                     with suppress(*MALFORMED):
+                        # Parsing costs a fraction of the validation.
+                        if not is_whole and json.loads(line)["start"] < since:
+                            continue
                         period = Period.from_line(line)
                         if not is_whole:
                             period.sources = [path.name]

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import fcntl
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
@@ -17,7 +18,8 @@ MERGE_AFTER = 2 * HOUR + MINUTE
 KEPT_HOURS = WEEK // HOUR + 1
 
 
-def _write(path: Path, content: bytes) -> None:
+def write(path: Path, content: bytes) -> None:
+    """Replace a file atomically."""
     draft = path.with_suffix(".new")
     try:
         draft.write_bytes(content)
@@ -29,7 +31,7 @@ def _write(path: Path, content: bytes) -> None:
 def save(directory: Path, start: float, token: str, line: bytes) -> None:
     """Write the minute that began at a Unix time. A later call with the same token replaces it."""
     directory.mkdir(mode=0o700, exist_ok=True)
-    _write(directory / f"{int(start // HOUR * HOUR)}.{token}.jsonl", line)
+    write(directory / f"{int(start // HOUR * HOUR)}.{token}.jsonl", line)
 
 
 def _merged(periods: Iterable[Period]) -> bytes:
@@ -43,11 +45,22 @@ def _merged(periods: Iterable[Period]) -> bytes:
     return b"".join(period.to_line() for period in merged.values())
 
 
-def tidy(directory: Path, now: float) -> None:
-    """Merge the minutes of past hours, and delete the hours that are more than a week old and not among the last KEPT_HOURS."""
+@contextmanager
+def locked(directory: Path) -> Iterator[None]:
+    """Keep the host's other workers from merging and deleting files."""
     descriptor = os.open(directory, os.O_RDONLY)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
+    finally:
+        # A pool process that was forked in the meantime shares the lock.
+        fcntl.flock(descriptor, fcntl.LOCK_UN)
+        os.close(descriptor)
+
+
+def tidy(directory: Path, now: float) -> None:
+    """Merge the minutes of past hours, and delete the hours that are more than a week old and not among the last KEPT_HOURS."""
+    with locked(directory):
         listed, merged = list(run_records.files(directory)), set[int]()
         kept = sorted({hour for hour, _, _ in listed})[-KEPT_HOURS:]
         for hour, is_whole, path in listed:
@@ -55,14 +68,10 @@ def tidy(directory: Path, now: float) -> None:
                 path.unlink()
             elif hour < now - MERGE_AFTER and not is_whole:
                 if hour not in merged:
-                    _write(directory / f"{hour}.jsonl", _merged(run_records.read(directory, hour, hour + HOUR)))
+                    write(directory / f"{hour}.jsonl", _merged(run_records.read(directory, hour, hour + HOUR)))
                     merged.add(hour)
                 path.unlink()
         # A killed process leaves its draft.
         for draft in directory.glob("*.new"):
             if draft.name < str(int(now - MERGE_AFTER)):
                 draft.unlink()
-    finally:
-        # A pool process that was forked in the meantime shares the lock.
-        fcntl.flock(descriptor, fcntl.LOCK_UN)
-        os.close(descriptor)

@@ -8,7 +8,6 @@ from __future__ import annotations
 import atexit
 import inspect
 import logging
-import math
 import os
 import re
 import secrets
@@ -25,11 +24,11 @@ from celery.exceptions import Reject, Retry, SoftTimeLimitExceeded
 from celery.worker import state
 from celery.worker.request import Request
 
-from celery_platform._core import monkey, outcomes, run_records
+from celery_platform._core import monkey, outcomes
 from celery_platform._core.constants import PING, STORE_OUTCOME
 from celery_platform._core.outcomes import Outcome, Verdict
 from celery_platform._core.run_records import HOUR, MAX_TEXT, MINUTE, TAIL, Period, Tallies, Tally, bucket, text
-from celery_platform._observability import run_files, run_summary
+from celery_platform._observability import run_files, run_summary, run_totals
 from celery_platform._observability.run_history import Baseline, RunHistory, Standing, has_begun_to_fail
 from celery_platform._observability.run_summary import Summary, TaskLife
 from celery_platform.settings import Settings
@@ -133,8 +132,7 @@ class Recorder:
         """Read how the tasks have behaved on this host."""
         periods: list[Period] = []
         with suppress(OSError):
-            # Without limits, which would hide records after a step of the clock.
-            periods = run_records.read(self.directory, 0, math.inf) if self.directory else []
+            periods = run_totals.read(self.directory, now) if self.directory else []
         history = RunHistory(periods, self.release, now)
         self._previous, self._switched, self._baselines = history.previous, history.switched, history.baselines()
         #: This worker's runs in this release, before the current minute.
@@ -207,6 +205,8 @@ class Recorder:
                 run_files.save(self.directory, period.start, token, line)
             if self.directory and abs(now - self._tidied) > TIDY_INTERVAL:
                 self._tidied = now
+                # First, because the sums cannot take a part of a merged hour.
+                run_totals.read(self.directory, now, forget=True)
                 run_files.tidy(self.directory, now)
         except Exception as error:
             self._is_saved = False

@@ -1,0 +1,83 @@
+"""Keeps the sums of a host's recorded runs in one file, so that a worker's start does not read a week of records.
+
+The file is only a cache. Its first line has the Unix times between which it covers the records, and each further line is a `Period`.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from celery_platform._core import run_records
+from celery_platform._core.run_records import DAY, HOUR, MALFORMED, MINUTE, Period, Tallies, number
+from celery_platform._observability import run_files
+
+FILE_NAME = "totals.jsonl"
+#: Seconds from the start of a minute until its worker has certainly written it for the last time.
+SETTLED_AFTER = 3 * MINUTE
+
+
+@dataclass
+class _Totals:
+    since: float
+    until: float
+    periods: dict[tuple[str, str, float, float], Period] = field(default_factory=dict)
+
+    @classmethod
+    def load(cls, path: Path) -> _Totals:
+        header, *lines = path.read_bytes().splitlines()
+        since, until, count = map(number, json.loads(header))
+        if count != len(lines):
+            raise ValueError("The file is incomplete")
+        totals = cls(since, until)
+        totals.periods = {_key(period): period for period in map(Period.from_line, lines)}
+        return totals
+
+    def add(self, periods: Iterable[Period]) -> None:
+        for period in periods:
+            total = self.periods.setdefault(_key(period), replace(period, tasks=Tallies(), sources=[]))
+            for name, tally in period.tasks.items():
+                total.tasks.of(name).add(tally)
+
+    def save(self, path: Path) -> None:
+        header = json.dumps([self.since, self.until, len(self.periods)]).encode() + b"\n"
+        run_files.write(path, header + b"".join(period.to_line() for period in self.periods.values()))
+
+
+def _key(period: Period) -> tuple[str, str, float, float]:
+    # Without the time of its switch, a period's own time tells which release came first.
+    return period.release, period.worker, period.switched, 0 if period.switched else period.start
+
+
+def read(directory: Path, now: float, forget: bool = False) -> list[Period]:
+    """Return a host's runs, oldest first, with one period for each worker and switch except in the last minutes. Update the file.
+
+    With `forget`, the sums are calculated again if they include more than a day of deleted records.
+
+    Raises:
+        OSError: if the directory cannot be read.
+    """
+    path, recent = directory / FILE_NAME, list[Period]()
+    with run_files.locked(directory):
+        hours = sorted({hour for hour, _, _ in run_records.files(directory)})
+        if not hours:
+            return []
+        totals, until = _Totals(hours[0], hours[0]), now - SETTLED_AFTER
+        with suppress(OSError, *MALFORMED):
+            stored = _Totals.load(path)
+            # After a step back of the clock, new records would fall into the covered time.
+            if stored.until < now - MINUTE and stored.since <= hours[0] and not (forget and stored.since < hours[0] - DAY):
+                totals = stored
+        # One hour at a time, to bound the memory.
+        for hour in (hour for hour in hours if hour + HOUR > totals.until):
+            periods = run_records.read(directory, max(hour, totals.until), hour + HOUR)
+            totals.add(period for period in periods if period.start < until)
+            recent += [period for period in periods if period.start >= until]
+        if until > totals.until:
+            totals.until = until
+            with suppress(OSError):
+                totals.save(path)
+    return [*sorted(totals.periods.values(), key=lambda period: period.start), *recent]
