@@ -57,7 +57,7 @@ def inspect(finished, failed, next_number):
     found |= {"results": results(finished, 60), "dead_letters": dead_letters(failed, 60)}
     with app.pool.acquire(block=True) as connection, connection.default_channel.conn_or_acquire() as client:
         channel, queues = connection.default_channel, list(app.amqp.queues)
-        found["scheduled"] = _arguments(task.original for task in ScheduledTasks(channel, client, queues).list())
+        found["scheduled"] = _arguments(task.original for task in ScheduledTasks(channel, client, queues))
         # kombu does not prefix the key of LRANGE.
         payloads = [(queue, payload) for queue in queues for payload in client.lrange(channel.global_keyprefix + queue, 0, -1)]
         found["queued"] = _arguments(Original.of(channel.Message(json.loads(text), channel=channel), queue) for queue, text in payloads)

@@ -2,6 +2,7 @@
 
 import json
 import time
+from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
@@ -222,3 +223,20 @@ def test_text_in_any_script_is_kept_in_reasons_and_errors(shop):
 
     assert text in cli(shop, "resume", "default").stdout
     assert f"{text}\N{REPLACEMENT CHARACTER}" in cli(shop, "dead-letters", "show", "1").stdout
+
+
+@on_redis
+def test_large_dead_letters_are_read_in_small_replies_and_one_id_reads_one(shop, redis_url):
+    store, server, size = store_of(shop.producer()), redis.Redis.from_url(redis_url), 200_000
+    for number in range(20):
+        small = letter(str(number))
+        store.add(replace(small, original=replace(small.original, body=b"x" * size)))
+
+    def sent(read):
+        before = server.info("stats")["total_net_output_bytes"]
+        read()
+        return server.info("stats")["total_net_output_bytes"] - before
+
+    assert sent(lambda: next(store.each())) < 3 * size
+    assert sent(lambda: cli(shop, "dead-letters", "purge", "7", "--yes")) < 2 * size
+    assert len(store.list()) == 19

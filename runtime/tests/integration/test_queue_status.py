@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 import redis
 
+from celery_platform._brokers.redis.walking import PAGE
 from celery_platform._operations import queue_status
 from celery_platform.settings import Settings
 from support.permissions import redis_denials
@@ -89,7 +90,7 @@ def test_check_fails_if_it_cannot_read_the_broker(shop: Site, redis_url: str) ->
 
 
 def test_every_page_of_waiting_tasks_is_read(redis_url: str) -> None:
-    size = 2 * queue_status.PAGE_SIZE + 1
+    size = 2 * PAGE + 1
     texts = {name: [json.dumps({"headers": {"task": name, "id": id}}) for id in range(size)] for name in ("queued", "scheduled")}
     server = redis.Redis.from_url(redis_url)
     server.lpush("shop:default", *texts["queued"])

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from itertools import chain, takewhile
 from typing import Any
 
 import redis
 from kombu.utils.encoding import bytes_to_str
 
+from celery_platform._brokers.redis import pages
 from celery_platform._core.constants import STAMP_HEADER
 from celery_platform._core.layout import tasks_key, times_key, wake_key
 from celery_platform._core.messages import MALFORMED_ERRORS, storable
@@ -45,20 +47,25 @@ class ScheduledTasks:
     def __init__(self, channel: Any, client: Any, queues: Iterable[str]) -> None:
         self.channel, self.client, self.queues = channel, client, queues
 
-    def list(self, most: int | None = None) -> list[ScheduledTask]:
-        """Return the scheduled tasks, the earliest first. Held tasks have negative times, and are omitted."""
-        found = []
+    def __iter__(self) -> Iterator[ScheduledTask]:
+        """Yield the scheduled tasks of each queue, the latest first. Held tasks have negative times, and are omitted."""
         for queue in self.queues:
-            times = self.client.zrange(times_key(queue), 0, "+inf", byscore=True, withscores=True, offset=0, num=most or -1)
-            with self.client.pipeline(transaction=False) as pipe:
-                for tag, _ in times:
-                    pipe.hget(tasks_key(queue), tag)
-                payloads = pipe.execute()
-            for (tag, when), payload in zip(times, payloads, strict=True):
+            entries = chain.from_iterable(pages.scheduled(self.client, self.channel.global_keyprefix, queue))
+            for tag, when, payload in takewhile(lambda entry: entry[1] >= 0, entries):
+                yield self._task(queue, tag, when, payload)
+
+    def earliest(self, most: int) -> Iterator[ScheduledTask]:
+        """Yield the first tasks of each queue."""
+        for queue in self.queues:
+            times = dict(self.client.zrange(times_key(queue), 0, "+inf", byscore=True, withscores=True, offset=0, num=most))
+            payloads = pages.values(self.client, self.channel.global_keyprefix + tasks_key(queue), [*times])
+            for (tag, when), payload in zip(times.items(), payloads, strict=True):
                 # A task that became due in the meantime has no payload.
                 if payload:
-                    found.append(ScheduledTask(tag, min(max(when, 0), MAX_TIMESTAMP), self._original(payload, queue)))
-        return sorted(found, key=lambda task: task.time)[:most]
+                    yield self._task(queue, tag, when, payload)
+
+    def _task(self, queue: str, tag: bytes, when: float, payload: bytes) -> ScheduledTask:
+        return ScheduledTask(tag, min(when, MAX_TIMESTAMP), self._original(payload, queue))
 
     def _original(self, payload: bytes, queue: str) -> Original:
         try:

@@ -6,7 +6,7 @@ import logging
 import math
 import random
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from functools import partial
@@ -257,9 +257,13 @@ class RabbitStore(DocumentStore):
             latest = {letter.id: letter for _, letter in held}
         return sorted(latest.values(), key=lambda letter: letter.failed)
 
+    def each(self, ids: Container[str] | None = None) -> Iterator[DeadLetter]:
+        """See Store."""
+        return (letter for letter in self.list() if ids is None or letter.id in ids)
+
     def get(self, id: str) -> DeadLetter | None:
         """See Store."""
-        return next((letter for letter in self.list() if letter.id == id), None)
+        return next(self.each({id}), None)
 
     def remove(self, ids: Iterable[str], progress: Callable[[int], object] = lambda _: None) -> int:
         """See Store."""

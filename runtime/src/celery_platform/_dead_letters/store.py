@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from typing import Protocol
@@ -66,6 +66,9 @@ class Store(Protocol):
 
     def list(self) -> Letters:
         """Return all dead letters without duplicates, oldest first."""
+
+    def each(self, ids: Container[str] | None = None) -> Iterator[DeadLetter]:
+        """Yield the dead letters with some IDs, or all, as `list` returns them. On Redis, only a page of them is in memory."""
 
     def get(self, id: str) -> DeadLetter | None:
         """Return a dead letter, or None if the ID is unknown."""

@@ -2,27 +2,22 @@
 
 from __future__ import annotations
 
-import json
 import logging
-from base64 import b64decode
 from collections import Counter
-from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from itertools import count
-from typing import Any
 
 from celery import Celery
 from kombu.exceptions import OperationalError
 
-from celery_platform._brokers import connections, stats
+from celery_platform._brokers import stats
 from celery_platform._brokers.errors import Blocked, Unconfirmed
 from celery_platform._brokers.pauses.model import Pause
 from celery_platform._brokers.rabbitmq import delays
-from celery_platform._brokers.stats import REPLY_TIMEOUT
-from celery_platform._core.layout import PRIORITIES, list_key, tasks_key, times_key
-from celery_platform._core.messages import MALFORMED_ERRORS
+from celery_platform._brokers.redis.backlog import RedisBacklog
+from celery_platform._brokers.redis.message import UNKNOWN_NAME
 from celery_platform._operations import pausing
+from celery_platform._operations.backlog import open_store
 from celery_platform.exceptions import BadSettings
 from celery_platform.settings import QueueSetting, Settings
 
@@ -30,8 +25,6 @@ logger = logging.getLogger("celery_platform.pauses")
 
 #: Seconds to wait for workers' replies. The second attempt gives a busy host time before a queue is reported as having no consumer.
 REPLY_TIMEOUTS = (1, 3)
-#: Messages that are read from Redis in one request.
-PAGE_SIZE = 1000
 
 
 @dataclass(frozen=True)
@@ -116,29 +109,11 @@ def waiting_tasks(settings: Settings) -> Counter[str]:
 
     Raises:
         redis.RedisError: if Redis is unreachable or refuses a command.
+        WalkInterrupted: if a queue changes too fast to be read.
     """
-    with connections.redis_client(settings, settings.broker_url, settings.broker_password, REPLY_TIMEOUT) as client:
-        # A message is read twice if new ones arrive between two pages.
-        names = {hash(text): _task_name(text) for queue in settings.queues for text in _payloads(client, settings.key_prefix, queue.name)}
-    return Counter(filter(None, names.values()))
-
-
-def _payloads(client: Any, prefix: str, queue: str) -> Iterator[bytes]:
-    """Yield a queue's messages, starting at the ends opposite to where workers remove them, so that no page skips any."""
-    for start in count(0, PAGE_SIZE):
-        if not (tags := client.zrange(prefix + times_key(queue), -start - PAGE_SIZE, -start - 1)):
-            break
-        with client.pipeline(transaction=False) as pipe:
-            for tag in tags:
-                pipe.hget(prefix + tasks_key(queue), tag)
-            yield from filter(None, pipe.execute())
-    for priority in PRIORITIES:
-        key = prefix + list_key(queue, priority)
-        for start in count(0, PAGE_SIZE):
-            page = client.lrange(key, start, start + PAGE_SIZE - 1)
-            yield from page
-            if len(page) < PAGE_SIZE:
-                break
+    with open_store(settings) as store:
+        pages = (page for queue in settings.queues for page in RedisBacklog(store).read(queue.name))
+        return Counter(summary.task for page in pages for summary in page if summary.task != UNKNOWN_NAME)
 
 
 def undeclared_queue_tasks(app: Celery, settings: Settings) -> Counter[str]:
@@ -150,13 +125,3 @@ def undeclared_queue_tasks(app: Celery, settings: Settings) -> Counter[str]:
             snapshot, waiting = _poll(app, replace(settings, queues=[QueueSetting(name)], declare_queues=True))
             found[name] = waiting[name] + snapshot.scheduled.get(name, 0)
     return +found
-
-
-def _task_name(payload: bytes) -> str:
-    """Return the name of the task in a message as kombu writes it to Redis, or '' if it has none."""
-    try:
-        message = json.loads(payload)
-        # Message protocol 1 has the name in the body.
-        return str((message.get("headers") or {}).get("task") or json.loads(b64decode(message["body"]))["task"])
-    except MALFORMED_ERRORS:
-        return ""

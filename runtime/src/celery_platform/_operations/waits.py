@@ -52,4 +52,6 @@ def held_tasks(app: Celery, settings: Settings, queues: list[str]) -> list[dict[
 def next_tasks(app: Celery, queues: list[str]) -> list[dict[str, Any]]:
     """Return the next scheduled tasks and retries in Redis."""
     with app.pool.acquire(block=True) as connection, connection.default_channel.conn_or_acquire() as client:
-        return [task.as_json() for task in ScheduledTasks(connection.default_channel, client, queues).list(MAX_SCHEDULED)]
+        tasks = ScheduledTasks(connection.default_channel, client, queues).earliest(MAX_SCHEDULED)
+        found = [(task.time, task.as_json()) for task in tasks]
+    return [row for _, row in sorted(found, key=lambda pair: pair[0])[:MAX_SCHEDULED]]

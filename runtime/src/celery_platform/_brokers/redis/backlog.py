@@ -7,14 +7,15 @@ from collections.abc import Callable, Iterator
 from math import inf
 from typing import NamedTuple
 
+from celery_platform._brokers.redis import pages
 from celery_platform._brokers.redis.lua import Script
 from celery_platform._brokers.redis.message import Summary, summarize
 from celery_platform._brokers.redis.priorities import DEFAULT_STEPS
 from celery_platform._brokers.redis.set_aside import Group, SetAsideStore
-from celery_platform._brokers.redis.walking import PAGE, ListWalk, Owner, Removal
-from celery_platform._core.layout import PRIORITIES, SET_ASIDE_OWNER, list_key, tasks_key, times_key
+from celery_platform._brokers.redis.walking import ListWalk, Owner, Removal
+from celery_platform._core.layout import PRIORITIES, SET_ASIDE_OWNER, list_key, times_key
 
-WALK_SCHEDULED, SET_ASIDE_SCHEDULED = Script("walk_scheduled"), Script("set_aside_scheduled")
+SET_ASIDE_SCHEDULED = Script("set_aside_scheduled")
 
 #: A scheduled task's priority, by the first character of its tag.
 TAG_PRIORITIES = {str(index).encode(): step for index, step in enumerate(DEFAULT_STEPS)}
@@ -49,10 +50,8 @@ class RedisBacklog:
         for priority in PRIORITIES:
             for step in ListWalk(self._client, self._prefix + list_key(queue, priority)):
                 yield [summarize(message) for message in step.messages]
-        anchor: list[bytes] = []
-        while page := self._scheduled_page(queue, anchor):
-            anchor = page[-1][:2]
-            found = [(summarize(message), float(due)) for _, due, message in page if message is not None]
+        for page in pages.scheduled(self._client, self._prefix, queue):
+            found = [(summarize(message), due) for _, due, message in page]
             yield [summary if due < 0 else summary._replace(due=due) for summary, due in found]
 
     def set_aside(self, queue: str, task: str, dry_run: bool = False, until: float = inf) -> Iterator[Moved]:
@@ -78,7 +77,7 @@ class RedisBacklog:
 
     def _walk_scheduled(self, queue: str, task: str, selects: Callable[[bytes | None], bool], *, held: bool) -> Iterator[Moved]:
         anchor = [b"", b"0"] if held else []
-        while page := [entry for entry in self._scheduled_page(queue, anchor) if held or float(entry[1]) >= 0]:
+        while page := [entry for entry in pages.scheduled_page(self._client, self._prefix, queue, anchor) if held or float(entry[1]) >= 0]:
             tags: defaultdict[int, list[bytes]] = defaultdict(list)
             for tag, due, message in page:
                 if selects(message):
@@ -87,12 +86,6 @@ class RedisBacklog:
                     anchor = [tag, due]
             yield Moved(len(page), sum(self._set_aside_scheduled(Group(queue, priority, task), tags[priority]) for priority in tags))
 
-    def _scheduled_keys(self, queue: str) -> list[str]:
-        return [self._prefix + times_key(queue), self._prefix + tasks_key(queue)]
-
-    def _scheduled_page(self, queue: str, anchor: list[bytes]) -> list[list[bytes]]:
-        return list(WALK_SCHEDULED.run(self._client, self._scheduled_keys(queue), PAGE, *anchor))
-
     def _set_aside_scheduled(self, group: Group, tags: list[bytes]) -> int:
-        keys = [*self._scheduled_keys(group.queue), self._store.index_key, self._store.key(group)]
+        keys = [*pages.scheduled_keys(self._prefix, group.queue), self._store.index_key, self._store.key(group)]
         return int(SET_ASIDE_SCHEDULED.run(self._client, keys, group.member, *tags))

@@ -12,10 +12,10 @@ from typing import Any, NamedTuple
 
 from kombu.transport.redis import Channel
 
-from celery_platform._brokers.redis.backlog import WALK_SCHEDULED
+from celery_platform._brokers.redis import pages
 from celery_platform._brokers.redis.set_aside import SetAsideStore
 from celery_platform._brokers.redis.walking import PAGE, ListWalk
-from celery_platform._core.layout import PRIORITIES, list_key, tasks_key, times_key
+from celery_platform._core.layout import PRIORITIES, list_key
 from celery_platform._core.messages import MALFORMED_ERRORS
 
 QUEUED, SCHEDULED, HELD, SET_ASIDE, RESERVED = "queued", "scheduled", "held", "set-aside", "reserved"
@@ -52,13 +52,10 @@ class Search:
         for queue in queues:
             for priority in PRIORITIES:
                 yield from self._in_list(QUEUED, queue, self._prefix + list_key(queue, priority))
-            keys = [self._prefix + times_key(queue), self._prefix + tasks_key(queue)]
-            anchor: list[bytes] = []
-            while page := WALK_SCHEDULED.run(self._client, keys, PAGE, *anchor):
-                anchor = page[-1][:2]
-                for _, score, message in page:
-                    for found in self._among(HELD if float(score) < 0 else SCHEDULED, queue, [message or b""]):
-                        yield found._replace(due=float(score) if found.state == SCHEDULED else None)
+            for page in pages.scheduled(self._client, self._prefix, queue):
+                for _, due, message in page:
+                    for found in self._among(HELD if due < 0 else SCHEDULED, queue, [message]):
+                        yield found._replace(due=due if found.state == SCHEDULED else None)
         for stored in self._store.groups():
             yield from self._in_list(SET_ASIDE, stored.group.queue, self._store.key(stored.group))
 

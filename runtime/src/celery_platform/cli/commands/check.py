@@ -235,7 +235,7 @@ def _check_waiting(settings: Settings) -> list[str]:
             connection.ensure_connection(max_retries=1, timeout=REPLY_TIMEOUT)
         replies = app.control.inspect(timeout=queue_status.REPLY_TIMEOUTS[0]).registered() or {}
         ignored = {UNREADABLE_LETTER} if replies else {UNREADABLE_LETTER, UNKNOWN_TASK}
-        found = Counter(letter.task for letter in store.list() if letter.reason not in ignored and "task" in letter.original.headers)
+        found = Counter(letter.task for letter in store.each() if letter.reason not in ignored and "task" in letter.original.headers)
         if settings.uses_redis_broker:
             found += queue_status.waiting_tasks(settings) + backlog.set_aside_tasks(settings)
         undeclared = queue_status.undeclared_queue_tasks(app, settings) if replies else {}

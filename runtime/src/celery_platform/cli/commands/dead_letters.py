@@ -8,7 +8,7 @@ import re
 import sys
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, nullcontext
 from datetime import UTC, datetime
 from typing import Any
@@ -22,7 +22,7 @@ from celery_platform._core.masking import Mask, masker
 from celery_platform._core.messages import MAX_NAME_LENGTH, shortened
 from celery_platform._core.outcomes import RESULT_NOT_STORED
 from celery_platform._core.text import printable
-from celery_platform._dead_letters.model import REASONS, DeadLetter, Letters
+from celery_platform._dead_letters.model import REASONS, DeadLetter
 from celery_platform._dead_letters.rabbitmq_store import one_reading
 from celery_platform._dead_letters.store import Store
 from celery_platform.cli.console import (
@@ -94,15 +94,15 @@ def _selection(command: Callable[..., None]) -> Callable[..., None]:
 
 
 def _filtered(
-    letters: Letters,
+    letters: Iterable[DeadLetter],
     queue: str | None,
     task: str | None,
     since: float | None,
     until: float | None,
     exception: str | None,
     reason: str | None,
-) -> Letters:
-    return [
+) -> Iterator[DeadLetter]:
+    return (
         letter
         for letter in letters
         if queue in (None, letter.original.queue)
@@ -111,7 +111,7 @@ def _filtered(
         and (until is None or int(letter.failed) <= until)
         and exception in (None, letter.exception)
         and reason in (None, letter.reason)
-    ]
+    )
 
 
 @dead_letters.command("list")
@@ -122,7 +122,7 @@ def list_(arguments: bool, as_json: bool, **filters: Any) -> None:
     """List dead letters, oldest first."""
     mask = masker(read_settings())
     with open_deployment() as (app, store):
-        rows = [_describe(letter, app if arguments else None, mask) for letter in _filtered(store.list(), **filters)]
+        rows = [_describe(letter, app if arguments else None, mask) for letter in _filtered(store.each(), **filters)]
     if as_json:
         click.echo(json.dumps(rows, indent=2))
         return
@@ -137,15 +137,19 @@ def list_(arguments: bool, as_json: bool, **filters: Any) -> None:
 def groups(as_json: bool, **filters: Any) -> None:
     """Count dead letters by task, exception and reason. The group with the latest failure comes first."""
     settings = read_settings()
-    grouped: dict[tuple[str, str, str], Letters] = {}
+    mask = masker(settings)
+    grouped: dict[tuple[str, str, str], tuple[str | None, list[dict[str, str]]]] = {}
     with open_deployment() as (app, store):
         # A later count from `backlog totals` shows whether this listing is still current.
         with closing(stats.poller_for(app, settings, verify=True)) as poller:
             stored = poller.poll().dead_letters
-        for letter in reversed(_filtered(store.list(), **filters)):
-            grouped.setdefault((letter.task, letter.exception, letter.reason), []).append(letter)
-    mask = masker(settings)
-    rows = [_describe_group(letters, mask, index < MAX_TRACEBACKS) for index, letters in enumerate(grouped.values())]
+        for letter in _filtered(store.each(), **filters):
+            key = letter.task, letter.exception, letter.reason
+            # Inserting the group again keeps the groups in the order of their latest failures.
+            _, members = grouped.pop(key, (None, []))
+            members.append(_describe_member(letter, mask))
+            grouped[key] = letter.traceback, members
+    rows = [_describe_group(key, *grouped[key], mask, index < MAX_TRACEBACKS) for index, key in enumerate(reversed(grouped))]
     if as_json:
         click.echo(json.dumps({"groups": rows, "stored": stored}))
         return
@@ -213,10 +217,13 @@ def _report(done: str, count: int, selected: dict[str, str], ids: tuple[str, ...
 def _selected(store: Store, ids: tuple[str, ...], everything: bool, filters: dict[str, Any], skip_finished: bool = False) -> dict[str, str]:
     """Return the task names of the selected dead letters by ID."""
     validate_selection(ids, everything, filters | {"until": None})
-    wanted = set(ids)
-    letters = [letter for letter in _filtered(store.list(), **filters) if everything or letter.id in wanted]
-    selected = {letter.id: letter.task for letter in letters if not (skip_finished and letter.reason == RESULT_NOT_STORED)}
-    if skipped := len(letters) - len(selected):
+    selected, skipped = {}, 0
+    for letter in _filtered(store.each(None if everything else set(ids)), **filters):
+        if skip_finished and letter.reason == RESULT_NOT_STORED:
+            skipped += 1
+        else:
+            selected[letter.id] = letter.task
+    if skipped:
         click.echo(f"Skipped {skipped} finished tasks whose result was not stored. To run them again, add --reason {RESULT_NOT_STORED}.")
     return selected
 
@@ -225,21 +232,25 @@ def _iso(timestamp: float) -> str:
     return datetime.fromtimestamp(timestamp, UTC).isoformat(timespec="seconds")
 
 
-def _describe_group(letters: Letters, mask: Mask, with_traceback: bool) -> dict[str, Any]:
-    """Return the fields of a group whose latest dead letter comes first."""
-    latest = letters[0]
+def _describe_member(letter: DeadLetter, mask: Mask) -> dict[str, str]:
+    message = shortened(mask(letter.message), ERROR_LENGTH)
+    return {"id": letter.id, "queue": letter.original.queue, "failed": _iso(letter.failed), "message": message}
+
+
+def _describe_group(
+    key: tuple[str, str, str], traceback: str | None, members: list[dict[str, str]], mask: Mask, with_traceback: bool
+) -> dict[str, Any]:
+    """Return the fields of a group from its latest traceback and its dead letters, oldest first."""
+    task, exception, reason = key
     return {
-        "task": shortened(latest.task, MAX_NAME_LENGTH),
-        "exception": shortened(mask(latest.exception), MAX_NAME_LENGTH),
-        "reason": latest.reason,
-        "count": len(letters),
-        "first": _iso(letters[-1].failed),
-        "last": _iso(latest.failed),
-        "traceback": mask(latest.traceback) if with_traceback and latest.traceback else None,
-        "letters": [
-            {"id": one.id, "queue": one.original.queue, "failed": _iso(one.failed), "message": shortened(mask(one.message), ERROR_LENGTH)}
-            for one in letters
-        ],
+        "task": shortened(task, MAX_NAME_LENGTH),
+        "exception": shortened(mask(exception), MAX_NAME_LENGTH),
+        "reason": reason,
+        "count": len(members),
+        "first": members[0]["failed"],
+        "last": members[-1]["failed"],
+        "traceback": mask(traceback) if with_traceback and traceback else None,
+        "letters": members[::-1],
     }
 
 
