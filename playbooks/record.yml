@@ -21,3 +21,18 @@
       when:
         - not ansible_check_mode
         - ansible_skip_tags | length == 0
+
+    - name: Check that the brokers have kept their data
+      when: "'_celery_platform_identified' in groups"
+      block:
+        - name: Read the IDs of the brokers' data
+          ansible.builtin.import_tasks: tasks/read_data_identity.yml
+
+        - name: Create the record of the brokers' data
+          ansible.builtin.import_tasks: tasks/record_data_identity.yml
+
+        - name: Show the data that was lost
+          ansible.builtin.debug:
+            msg: "WARNING: {{ __data_plan.losses | join(' ') }}"
+          run_once: true
+          when: __data_plan.losses | length > 0

@@ -16,8 +16,7 @@
 #     stages/flower.yml        celery_monitor, celery_flower, monitoring_proxy
 #     stages/monitoring.yml    host_checks, exporters, log_forwarder, alertmanager, prometheus, dashboards
 #     stages/cleanup.yml       Removes services that have left the inventory
-#     record.yml               Records the deployed settings
-#   stages/data_identity.yml   Reports a broker that has lost its data
+#     record.yml               Records the deployed settings, and reports a broker that has lost its data
 - name: Check all settings
   import_playbook: preflight.yml
   vars:
@@ -37,7 +36,3 @@
   import_playbook: stages/services.yml
   when: *is_selected
   vars: *after_preflight
-
-- name: Check that the brokers have kept their data
-  import_playbook: stages/data_identity.yml
-  when: *is_selected

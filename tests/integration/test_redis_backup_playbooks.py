@@ -196,3 +196,14 @@ def test_backup_of_0_3_0_is_restored_by_default_and_never_pruned(site):
     site.run("backup", redis_backup_keep=1)
     assert old.exists()
     assert unknown.exists()
+
+
+@pytest.mark.slow
+def test_deploy_reports_a_loss_until_it_is_accepted(site):
+    # The last play of a deploy. With a skipped tag, it does not record the settings on this machine.
+    deploy = ("../stages/identity", "playbooks/record.yml", "--skip-tags=none")
+    site.redis.flushall()
+
+    assert "Redis has lost its data" in site.run(*deploy)
+    assert "lost" not in site.run(*deploy, site_accept_data_loss=True)
+    assert "Saved the backup" in site.run("backup")

@@ -76,7 +76,8 @@ def test_no_skipped_task_replaces_a_result_that_is_read_later():
 
     # These operations repeat a whole stage, whose readers must see only the results of the repetition.
     assert {file.name: found for file in files if (found := overwritten(load(file), file.parent))} == {
-        "migrate.yml": {"__celery_app_activated"},
+        # The second play that would register __site_deployment matches no host.
+        "migrate.yml": {"__celery_app_activated", "__site_deployment"},
         "replace_ca.yml": {"__celery_app_checked"},
         "rotate_secrets.yml": {"__celery_app_checked"},
     }
