@@ -64,7 +64,7 @@ def saved_lines(app: Celery, store: Store, settings: Settings) -> Iterator[str]:
     for revoke in _stored_revokes(app, settings):
         yield rules.line(rules.REVOKE, revoke=revoke)
     documents = DocumentStore(app)
-    for letter in store.list():
+    for letter in store.each():
         yield rules.line(rules.DEAD_LETTERS, document=documents.write(letter))
 
 
@@ -90,7 +90,7 @@ class Restore:
         self._revokes = {*_stored_revokes(app, settings), *map(json.dumps, request.revoked)}
         self._new_revokes: list[str] = []
         self._purged = set(request.purged)
-        self._letters = {letter.key for letter in store.list()}
+        self._letters = {letter.key for letter in store.each()}
         self._tasks = {*request.present, *self._waiting_ids(), *(DEAD_LETTER_DIGEST.sub("", key) for key in self._letters)}
 
     def _waiting_ids(self) -> Iterator[str]:
@@ -99,7 +99,7 @@ class Restore:
                 yield from (task.original.id for task in tasks)
             return
         with self._app.pool.acquire(block=True) as connection, connection.default_channel.conn_or_acquire() as client:
-            yield from (task.id for task in ScheduledTasks(connection.default_channel, client, self._app.amqp.queues).list())
+            yield from (task.id for task in ScheduledTasks(connection.default_channel, client, self._app.amqp.queues))
         with backlog.open_store(self._settings) as set_aside:
             yield from set_aside.task_ids()
 
