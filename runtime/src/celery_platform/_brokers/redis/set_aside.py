@@ -82,8 +82,8 @@ class SetAsideStore:
         return counts
 
     def add(self, group: Group, message: str, now: float) -> None:
-        """Add a message to a group."""
-        self.client.pipeline().zadd(self.index_key, {group.member: now}, nx=True).lpush(self.key(group), message).execute()
+        """Add a message to a group. The group gets a new time, because a count from before would now select this message."""
+        self.client.pipeline().zadd(self.index_key, {group.member: now}).lpush(self.key(group), message).execute()
 
     def task_ids(self) -> Iterator[str]:
         """Yield the IDs of the tasks that have one."""
