@@ -22,7 +22,7 @@
 - name: Check the stored data
   ansible.builtin.import_tasks: guard_stored_data.yml
 
-- name: Pause the paused queues in the new broker too
+- name: Copy the pauses to the new broker
   celery_platform.stack._copy_pauses:
     application: "{{ celery_app_name }}"
     queues: "{{ __celery_app.queue_names }}"

@@ -61,7 +61,7 @@
       - {path: "{{ __celery_app_copy_check.program }}", content: "{{ lookup('ansible.builtin.file', 'drain-copy') }}\n", mode: "0755"}
       - {path: "/etc/systemd/system/{{ __celery_app_copy_check.unit }}", template: drain-copy.service.j2}
 
-- name: Record the machine's identity, and check it at every boot
+- name: Install the check of the machine's identity at boot
   ansible.builtin.systemd_service:
     name: "{{ __celery_app_copy_check.unit }}"
     enabled: true

@@ -19,7 +19,7 @@
   celery_platform.stack.rabbitmq_restart:
     service: "{{ __rabbitmq.service }}"
     node: "{{ __rabbitmq.node }}"
-    cluster: "{{ __rabbitmq.cluster | difference(__rabbitmq_left_alone.forgotten | default([])) }}"
+    cluster: "{{ __rabbitmq.cluster | reject('in', __rabbitmq_left_alone.forgotten | default([])) }}"
     files: "{{ __rabbitmq.files }}"
     # Erlang, too, which it runs in.
     packages: "{{ [__rabbitmq.package, 'erlang-base'] if rabbitmq_upgrade | bool else [] }}"
