@@ -112,7 +112,11 @@ def _words(text: str) -> Iterator[str]:
     lexer = shlex.shlex(re.sub(r"\s\d(?=>)", " ", text.replace("\\\n", " ")), posix=True, punctuation_chars=";|&<>")
     lexer.whitespace_split = True
     for before, word in pairwise(("", *lexer)):
-        yield from ("export", ";", *_words(word)) if re.fullmatch(r"-\w*c", before) and re.search("(?is)celery.* ", word) else [word]
+        if re.fullmatch(r"-\w*c", before) and re.search("(?is)celery.* ", word):
+            # In a script, a line break ends a statement.
+            yield from ("export", ";", *_words(re.sub(r"(?<!\\)\n", "\n; ", word)))
+        else:
+            yield word
 
 
 def _assignments(words: list[str]) -> dict[str, str]:

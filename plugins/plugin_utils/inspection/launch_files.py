@@ -22,6 +22,7 @@ MALFORMED = (AttributeError, KeyError, TypeError, ValueError, configparser.Error
 #: The keys of Compose, Kubernetes and hosting platforms that list services, and those that hold a service's command.
 SERVICE_LISTS = ("services", "containers", "workers")
 COMMAND_KEYS = ("entrypoint", "command", "args", "startCommand", "dockerCommand", "run_command")
+HERE_DOCUMENT = re.compile(r"""(?ms)<<-? *["']?(\w+).*?^\t*\1$""")
 
 
 @dataclass
@@ -51,8 +52,8 @@ def read(file_name: str, text: str) -> list[Service]:
         return []
 
 
-def _logical_lines(text: str) -> list[str]:
-    lines = [line for line in text.splitlines() if not line.lstrip().startswith("#")]
+def _logical_lines(text: str, comment_prefixes: tuple[str, ...] = ("#",)) -> list[str]:
+    lines = [line for line in text.splitlines() if not line.lstrip().startswith(comment_prefixes)]
     return [line.strip() for line in re.sub(r"\\[ \t]*\n", " ", "\n".join(lines)).splitlines()]
 
 
@@ -80,16 +81,21 @@ def _dockerfile(text: str) -> Iterator[Service]:
     parts = {"ENTRYPOINT": "", "CMD": ""}
     stages = []
     for line in _logical_lines(text):
-        instruction, _, value = line.partition(" ")
+        instruction, _, value = line.expandtabs(1).partition(" ")
         instruction, value = instruction.upper(), value.strip()
         if instruction == "FROM":
             stages.append(" ".join(parts.values()))
             parts = dict.fromkeys(parts, "")
         elif instruction == "ENV":
-            words = shlex.split(value)
-            variables |= _assignments(words) if "=" in words[0] else {words[0]: " ".join(words[1:])}
+            with suppress(ValueError, IndexError):
+                words = shlex.split(value)
+                variables |= _assignments(words) if "=" in words[0] else {words[0]: " ".join(words[1:])}
         elif instruction in parts:
-            parts[instruction] = _command(json.loads(value)) if value.startswith('["') else value
+            try:
+                parts[instruction] = _command(json.loads(value))
+            except ValueError:
+                # Docker gives any other value to a shell, which takes no arguments from CMD.
+                parts[instruction] = f"{value} #"
     yield Service("image", [*stages, " ".join(parts.values())], variables)
 
 
@@ -98,7 +104,7 @@ def _unit(text: str) -> Iterator[Service]:
     numbers = count()
     # A unit may repeat a key.
     parser.optionxform = lambda key: f"{key} {next(numbers)}"  # type: ignore[method-assign,assignment]
-    parser.read_string("[Service]\n" + "\n".join(_logical_lines(text)))
+    parser.read_string("[Service]\n" + "\n".join(_logical_lines(text, ("#", ";"))))
     service = Service("unit", [])
     for numbered_key, value in parser.items("Service"):
         key = numbered_key.split()[0]
@@ -163,7 +169,7 @@ def _service(name: str, service: Mapping[str, Any], replicas: object) -> Service
 
 def _script(text: str) -> Iterator[Service]:
     script = Service("", [])
-    for line in _logical_lines(text):
+    for line in _logical_lines(HERE_DOCUMENT.sub("", text)):
         # A line that belongs to a quotation over several lines is no plain command.
         with suppress(ValueError):
             words = [word for word in shlex.split(line, comments=True) if word != "export"]
