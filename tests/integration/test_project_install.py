@@ -54,3 +54,23 @@ def test_project_is_installed_in_place_with_its_version_from_git(tmp_path, backe
 
     assert (found.failure, found.build_error) == (None, "")
     assert subprocess.check_output([found.venv / "bin/python", "-I", "-c", SHOW], text=True).split() == ["1.2.3", "2"]
+
+
+@pytest.mark.parametrize("table", ["force-include", *slow_cases("sources")])
+def test_files_that_hatch_moves_into_the_package_are_installed(tmp_path, table):
+    build = 'requires = ["hatchling"]\nbuild-backend = "hatchling.build"'
+    tool = '[tool.hatch.version]\npath = "shop/__init__.py"\n[tool.hatch.build.targets.wheel]\ninclude = ["shop", "rates"]\n'
+    files = {
+        "pyproject.toml": PROJECT.format(build=build, tool=f'{tool}{table} = {{"rates" = "shop/billing"}}'),
+        "requirements.txt": "celery==5.7.0\n",
+        "rates/__init__.py": "RATE = 2\n",
+        "shop/__init__.py": "__version__ = '1.0'\n",
+        "shop/jobs.py": "from celery import Celery\napp = Celery()\n",
+    }
+    source = write(tmp_path / "shop", files)
+    (tmp_path / "work").mkdir()
+
+    found = installation.install(str(source), tmp_path / "work", Answers(python=f"3.{sys.version_info.minor}", is_lab=True))
+
+    assert (found.failure, found.build_error) == (None, "")
+    assert subprocess.check_output([found.venv / "bin/python", "-I", "-c", SHOW], text=True).split() == ["1.0", "2"]

@@ -35,8 +35,17 @@ def version_variables(source: Path) -> dict[str, str]:
     return dict.fromkeys(VERSION_VARIABLES, HeaderParser().parsestr(file.read_text(errors="replace")).get("Version", "0"))
 
 
+def _hatch_moves_files(source: Path) -> bool:
+    """Return whether Hatch puts files at other paths of the wheel than they have in the source. A custom hook may do so too."""
+    build = pyproject(source).get("tool", {}).get("hatch", {}).get("build", {})
+    options = build | build.get("targets", {}).get("wheel", {})
+    return "force-include" in options or isinstance(options.get("sources"), dict) or "custom" in options.get("hooks", {})
+
+
 def can_run_in_place(source: Path) -> bool:
     """Return whether an editable installation has all that a wheel would have."""
+    if _hatch_moves_files(source):
+        return False
     document = pyproject(source)
     # An editable Meson project compiles at each import, and setuptools skips a project's own commands, which may generate files.
     has_own_commands = "cmdclass" in _setup_script(source) or "cmdclass" in document.get("tool", {}).get("setuptools", {})
