@@ -492,7 +492,7 @@ def test_settings_module_that_fails_is_neither_written_nor_replaced_with_develop
 
 def test_applications_own_redis_is_asked_for_and_never_guessed(tmp_path):
     lines = "import redis", "url, _ = os.getenv('REDIS_URL'), os.getenv('LOG_FILE')", "redis.from_url(url)"
-    found = inspect(tmp_path, application(*lines))
+    found = inspect(tmp_path, application(*lines, "os.getenv('REDBEAT_REDIS_URL')"))
 
     assert [command for _, command in found.obstacles] == ["celery-stack variables set REDIS_URL"]
     assert "celery_app_cache_url_variables" not in found.settings

@@ -290,3 +290,12 @@ def test_export_command_resolves_for_the_teams_python(tmp_path, manifest):
 
     with pytest.raises(InspectionError, match=r"uv pip compile --python-version 3\.12 "):
         installation.install(str(shop), tmp_path / "work")
+
+
+def test_poetry_project_without_a_lock_file_is_not_sent_to_uv(tmp_path):
+    # uv ignores Poetry's tables, and would write a lock file without packages.
+    project = "[tool.poetry]\npackage-mode = false\n[tool.poetry.dependencies]\ncelery = '*'\n"
+    found = installation.Installation(write(tmp_path, {"release/app/pyproject.toml": project}), "shop", "shop", False)
+
+    with pytest.raises(InspectionError, match="Run `poetry lock` there"):
+        installation._dependencies(found)

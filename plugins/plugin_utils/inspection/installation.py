@@ -336,15 +336,17 @@ def _from_index(requirements: list[str], work: Path, answers: Answers, announce:
     return found
 
 
+def _lock_command(found: Installation) -> str:
+    return "poetry lock" if "poetry" in pyproject(found.directory).get("tool", {}) else "uv lock"
+
+
 def _dependencies(found: Installation) -> list[str]:
     """Return the dependencies that a project declares. Unless pyproject.toml lists them, the project is built to learn them."""
     project = pyproject(found.directory).get("project", {})
     if "dependencies" in project:
         return list(project["dependencies"])
     if builders(found.directory) is None:
-        raise InspectionError(
-            f"The dependencies in {found.source} cannot be read without a lock file. Run `poetry lock` or `uv lock` there."
-        )
+        raise InspectionError(f"The dependencies in {found.source} cannot be read without a lock file. Run `{_lock_command(found)}` there.")
     if error := found.uv("pip", "install", "--no-deps", "--target=built", str(found.directory)):
         raise InspectionError(f"Cannot build {found.source} to read its dependencies: {error}")
     declared = [line for package in metadata.distributions(path=[str(found.work / "built")]) for line in package.requires or ()]
@@ -419,9 +421,7 @@ def _pin(found: Installation, manifest: manifests.Manifest, lines: list[Line]) -
     is_declaration = own in DECLARATIONS
     found.pins_origin = own
     if is_declaration and any(not line.requirement or without_logins(line.text) != line.text for line in lines):
-        raise InspectionError(
-            f"{own} has a path or a private URL among its dependencies. Run `uv lock` or `poetry lock` in {found.source}."
-        )
+        raise InspectionError(f"{own} has a path or a private URL among its dependencies. Run `{_lock_command(found)}` in {found.source}.")
     is_plain = all(line.requirement and not line.is_constraint and not line.requirement.url for line in lines)
     if is_declaration or (unpinned(lines) and is_plain):
         found.announce("Resolving the dependencies")

@@ -61,7 +61,7 @@ def _redis(proposal: Proposal, installation: Installation, loaded: Loaded, unset
     has_client = any(map(REDIS_CLIENT.match, installation.findings.imports))
     undecided = []
     for name in (name for name in unset if REDIS_VARIABLE.fullmatch(name) or name in urls):
-        is_required, is_celerys = name in loaded.required, re.search("BROKER|AMQP|BACKEND", name)
+        is_required, is_celerys = name in loaded.required, re.search("BROKER|AMQP|BACKEND|REDBEAT", name)
         # One variable, such as REDIS_URL, may name all three servers. The deployment sets the broker and the result backend anyway.
         is_redis = is_required or "REDIS" in name or name in urls
         is_own = name in caches or (not is_celerys and is_redis and (uses_redis or name not in brokers + backends))
