@@ -69,7 +69,7 @@ def run(request: Request) -> int:
             if not sys.stdin.isatty():
                 first = {f"--{one['option']}": one["choices"][0] if one["choices"] else "VALUE" for one in asked["questions"]}
                 command = shlex.join([paths.program(), *sys.argv[1:], *(word for pair in first.items() for word in pair)])
-                advice = f"Nothing was created. For example, run:\n  $ {re.sub(r'(?<=://)[^/ ]*@', '', command)}"
+                advice = f"Nothing was written. For example, run:\n  $ {re.sub(r'(?<=://)[^/ ]*@', '', command)}"
                 raise project.UsageError("\n".join([*(question["text"] for question in asked["questions"]), advice]))
             # The answer may settle the other questions too.
             question = asked["questions"][0]

@@ -44,7 +44,7 @@ class ActionModule(ActionBase):
         except initialization.UnansweredError as error:
             (found,) = error.args
             if not arguments["questions"]:
-                raise AnsibleActionFail(f"{found.questions[0]} Nothing was created.") from None
+                raise AnsibleActionFail(f"{found.questions[0]} Nothing was written.") from None
             questions = [asdict(one) | {"problem": one_line(one.problem), "text": str(one)} for one in found.questions]
             Path(arguments["questions"]).write_text(json.dumps({"summary": found.summary, "questions": questions}))
             return result | {"asks": True}

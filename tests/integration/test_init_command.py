@@ -198,13 +198,16 @@ def test_pin_that_blocks_an_upgrade_is_named(tmp_path):
     assert "flask==1.1.4" in output.partition("cannot be resolved with the other pins")[2], output
 
 
+PACKAGED = "[build-system]\nrequires = ['setuptools']\n[project]\nname = 'shop'\nversion = '1'\n"
 UNBUILDABLE = "[build-system]\nrequires = []\nbuild-backend = 'missing_backend'\n"
 
 
 @has_debians_python
 def test_rehearsal_builds_the_release_as_a_deploy_does(tmp_path, monkeypatch):
     schedule = "app.conf.update(beat_schedule={'daily': {'task': 'shop.mail', 'schedule': 86400}}, broker_url='amqp://queue.invalid')\n"
-    files = {"requirements.txt": "celery==5.7.0\n", "pyproject.toml": UNBUILDABLE, "shop.py": APPLICATION + schedule}
+    # A task that is sent during the import must not wait for a broker.
+    source = f"{APPLICATION}{schedule}mail.delay()\n"
+    files = {"requirements.txt": "celery==5.7.0\n", "pyproject.toml": PACKAGED, "shop.py": source}
     shop = write(tmp_path / "shop", files | {"Procfile": "beat: celery -A shop beat --scheduler redbeat.RedBeatScheduler\n"})
     for name in ("uv", "pip", "unshare"):
         write(tmp_path, {f"bin/{name}": f"#!/bin/sh\ntouch {tmp_path}/used\nexit 1\n"})
@@ -213,11 +216,11 @@ def test_rehearsal_builds_the_release_as_a_deploy_does(tmp_path, monkeypatch):
 
     _, output = init(shop, *LAB, "--broker=rabbitmq")
 
-    expected = ("Installing the dependencies", "missing_backend", "runs the application's schedule (shop.mail)", "Ready to deploy")
+    expected = ("Installing the dependencies", "runs the application's schedule (shop.mail)", "Ready to deploy")
     assert [text for text in expected if text not in output] == [], output
     assert ("Broker:" in output, (tmp_path / "used").exists()) == (False, False)
     settings = yaml.safe_load((shop / "celery-stack/inventory/group_vars/all/main.yml").read_text())
-    assert (settings["celery_app_install"], settings["celery_broker"]) == (False, "rabbitmq")
+    assert ("celery_app_install" in settings, settings["celery_broker"]) == (False, "rabbitmq")
 
 
 @pytest.mark.slow
@@ -230,14 +233,17 @@ def test_rehearsal_uses_the_operators_edits(tmp_path):
     (command,) = advice(init(shop, *LAB)[1])
     follow(shop, command.replace("VALUE", "never"))
     main, hosts = (shop / "celery-stack/inventory" / name for name in ("group_vars/all/main.yml", "hosts.yml"))
-    main.write_text(main.read_text().replace("celery_app_install: false\n", "").replace("requirements.txt", "hosts.txt"))
+    main.write_text(main.read_text().replace("requirements.txt", "hosts.txt"))
     hosts.write_text(hosts.read_text().partition("    celery_beat:")[0])
     write(shop, {"shop.py": f"import idna\n{source}"})
 
     _, output = init(shop)
 
     assert re.findall(r"(?m)^ +\d\. ([^.]*)", output) == ["The application's own package cannot be built"], output
-    assert (advice(output), "starts beat" in output) == ([], False)
+    assert (advice(output), "starts beat" in output, "missing_backend" in output) == ([], False, True)
+
+    main.write_text(main.read_text() + "celery_app_install: false\n")
+    assert "Ready to deploy" in (output := init(shop)[1]), output
 
 
 @has_debians_python
@@ -282,7 +288,6 @@ def test_second_environment_has_the_same_settings_but_its_own_hosts_and_secrets(
 OLD = "[project]\nname = 'shop'\nversion = '1'\nrequires-python = '>=3.11,<4'\ndependencies = ['celery[redis]==5.3.6']\n"
 TOOLS = {
     "pip": ({"requirements.txt": "celery==5.2.7\nkombu==5.2.4\nbilliard==3.6.4.0\nvine==5.0.0\n"}, "true"),
-    "unbuildable": ({"requirements.txt": "celery==5.7.0\nPyYAML==5.4.1\n"}, "true"),
     "uv": ({"pyproject.toml": OLD}, "uv lock"),
     "poetry": ({"pyproject.toml": OLD + "[tool.poetry]\npackage-mode = false\n"}, "poetry lock"),
     "pipenv": ({"Pipfile": "[packages]\ncelery = '==5.3.6'\n"}, "pipenv lock"),
@@ -294,12 +299,27 @@ TOOLS = {
 @pytest.mark.parametrize("tool", TOOLS)
 def test_printed_upgrade_command_works(tmp_path, monkeypatch, tool):
     files, lock = TOOLS[tool]
-    shop, prefix = write(tmp_path / "shop", files | {"shop.py": APPLICATION}), "uvx " * (tool in ("poetry", "pipenv"))
+    shop = write(tmp_path / "shop", files | {"shop.py": APPLICATION})
+    # init tries the command before it prints it, so the project's tool must be on the PATH.
+    for name in ("poetry", "pipenv"):
+        write(tmp_path, {f"bin/{name}": f'#!/bin/sh\nexec uvx {name} "$@"\n'})
+        (tmp_path / "bin" / name).chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}/bin:{os.environ['PATH']}")
     for name in ("WORKON_HOME", "POETRY_VIRTUALENVS_PATH"):
         monkeypatch.setenv(name, str(tmp_path / "environments"))
-    follow(shop, prefix + lock)
+    follow(shop, lock)
 
     (command,) = advice(init(shop, *LAB)[1])
-    follow(shop, prefix + command)
+    follow(shop, command)
 
     assert "Ready to deploy" in (output := init(shop)[1]), output
+
+
+@pytest.mark.slow
+@has_debians_python
+def test_failed_compilation_names_the_settings_but_no_command(tmp_path):
+    shop = write(tmp_path / "shop", {"requirements.txt": "celery==5.7.0\nPyYAML==5.4.1\n", "shop.py": APPLICATION})
+
+    _, output = init(shop, *LAB)
+
+    assert (advice(output), "pyyaml" in output.lower(), "celery_app_build_packages" in output) == ([], True, True), output

@@ -63,6 +63,8 @@ class Report:
     tasks: dict[str, str] = field(default_factory=dict)
     schedule: list[str] = field(default_factory=list)
     modules: list[str] = field(default_factory=list)
+    #: The tasks that it sends while it loads.
+    sent: list[str] = field(default_factory=list)
     #: The paths in the source that it writes to, and the defaults of its pydantic settings.
     written: list[str] = field(default_factory=list)
     defaults: dict[str, str] = field(default_factory=dict)

@@ -2,7 +2,7 @@
 
     python probe.py REPORT OPTIONS
 
-OPTIONS is a JSON object with the arguments of `main`.
+OPTIONS is a JSON object with the arguments of `main`. `python probe.py check ...` runs that command of the runtime, but sends no task.
 """
 
 from __future__ import annotations
@@ -13,13 +13,16 @@ import inspect
 import json
 import os
 import re
+import runpy
 import sys
 import traceback
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
+from functools import partial
 from importlib import import_module
 from itertools import takewhile
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 #: Variables that are read below these files belong to a library: one that is being imported, or one with many switches of its own.
@@ -78,6 +81,12 @@ def deny_executable_memory() -> None:
     with suppress(ImportError, AttributeError):
         ctypes = import_module("ctypes")
         ctypes.CDLL(None).prctl(65, *map(ctypes.c_ulong, (1, 0, 0, 0)))
+
+
+def discard_task(sent: list[str], app: Any, name: str, *_args: Any, **_options: Any) -> Any:
+    """Append a task's name to `sent` instead of sending the task. Celery would wait minutes for the absent broker."""
+    sent.append(name)
+    return app.AsyncResult("unsent", backend=import_module("celery.backends.base").DisabledBackend(app))
 
 
 def model_fields(model: Any, prefix: str | None = None, delimiter: str = "") -> Iterator[tuple[str, Any]]:
@@ -215,12 +224,13 @@ def main(report: str, application: str, setup: str, include: list[str], own: lis
     unset: list[str] = []
     is_own: dict[str, bool] = {}
     written: list[str] = []
-    found: dict[str, Any] = {}
+    found: dict[str, Any] = {"sent": []}
     try:
         from celery_platform._bootstrap import discovery
 
         watch_environment(roots, unset, is_own)
         watch_writes(written, writable)
+        import_module("celery").Celery.send_task = lambda *args, **options: discard_task(found["sent"], *args, **options)
         if not jit:
             deny_executable_memory()
         app = discovery.find(application, setup)
@@ -257,7 +267,11 @@ def main(report: str, application: str, setup: str, include: list[str], own: lis
     Path(report).write_text(json.dumps(found, default=str, skipkeys=True))
 
 
-if __name__ == "__main__":
+if __name__ == "__main__" and sys.argv[1] == "check":
+    importing: Any = import_module("celery_platform._bootstrap.importing")
+    importing._configured_copy = lambda app: SimpleNamespace(send_task=partial(discard_task, [], app))
+    runpy.run_module("celery_platform.cli", run_name="__main__")
+elif __name__ == "__main__":
     main(sys.argv[1], **json.loads(sys.argv[2]))
     # The application may have started threads.
     os._exit(0)

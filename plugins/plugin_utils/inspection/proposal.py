@@ -24,7 +24,7 @@ PLAIN_NAME = re.compile(r"[\w.:@/-]+")
 MODULE_SETTINGS = (
     "If the module belongs to a package, check the pins, celery_app_lock_extras and celery_app_lock_groups. If it is your own, "
     "check celery_app_python_path and celery_app_include. Django's settings module (--settings) decides which modules are needed."
-).replace("If it is your own, ", "If it is your own, ")
+)
 LOAD_SETTINGS = "The variables (--env-file), Django's settings module (--settings) and the Python version (--python) can matter here."
 
 

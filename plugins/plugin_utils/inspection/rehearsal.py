@@ -15,7 +15,7 @@ from .. import paths
 from ..inventories.password_pipes import serve
 from ..syntax.containers import compose_settings
 from .installation import Installation
-from .loading import READ_ONLY, Loaded, examine, execute, run
+from .loading import PROBE, READ_ONLY, Loaded, examine, execute, run
 from .questions import INIT, Obstacle, listed
 from .result import Proposal
 from .variables import is_writable, set_command, write_refusal
@@ -73,7 +73,8 @@ def rehearse(
     _files(proposal, installation, loaded, variables, inputs["build_commands"])
     variables |= compose_settings(settings)
     options = [option for option in inputs["options"] if option not in ("", "--broker", "--database")]
-    status, text = execute(installation, loaded.candidate, variables, "python", "-m", "celery_platform.cli", "check", *options)
+    program = ("-P", str(PROBE)) if loaded.marked.sent else ("-m", "celery_platform.cli")
+    status, text = execute(installation, loaded.candidate, variables, "python", *program, "check", *options)
     lines = text.splitlines()
     proposal.undecided += [f"Check: {line.removeprefix('Warning: ')}" for line in lines if line.startswith("Warning: ")]
     if not all("time_limit" in worker for worker in proposal.settings["celery_worker_list"]):
