@@ -286,11 +286,13 @@ def test_second_environment_has_the_same_settings_but_its_own_hosts_and_secrets(
 
 
 OLD = "[project]\nname = 'shop'\nversion = '1'\nrequires-python = '>=3.11,<4'\ndependencies = ['celery[redis]==5.3.6']\n"
+#: Without a source, Pipenv's digest also covers the extra indexes in this machine's pip.conf.
+PIPENV_SOURCE = "[[source]]\nname = 'pypi'\nurl = 'https://pypi.org/simple'\nverify_ssl = true\n"
 TOOLS = {
     "pip": ({"requirements.txt": "celery==5.2.7\nkombu==5.2.4\nbilliard==3.6.4.0\nvine==5.0.0\n"}, "true"),
     "uv": ({"pyproject.toml": OLD}, "uv lock"),
     "poetry": ({"pyproject.toml": OLD + "[tool.poetry]\npackage-mode = false\n"}, "poetry lock"),
-    "pipenv": ({"Pipfile": "[packages]\ncelery = '==5.3.6'\n"}, "pipenv lock"),
+    "pipenv": ({"Pipfile": f"{PIPENV_SOURCE}[packages]\ncelery = '==5.3.6'\n"}, "pipenv lock"),
 }
 
 
