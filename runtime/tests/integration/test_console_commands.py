@@ -240,3 +240,21 @@ def test_large_dead_letters_are_read_in_small_replies_and_one_id_reads_one(shop,
     assert sent(lambda: next(store.each())) < 3 * size
     assert sent(lambda: cli(shop, "dead-letters", "purge", "7", "--yes")) < 2 * size
     assert len(store.list()) == 19
+
+
+@on_redis
+def test_later_tasks_without_a_sent_time_are_not_set_aside(shop, redis_url):
+    def send_like_plain_celery(*ids):
+        shop.run("python", "-c", f"from celery_platform.worker import app\nfor id in {ids}: app.send_task('works', task_id=id)")
+        server = redis.Redis.from_url(redis_url)
+        (queue,) = server.scan_iter("*default", _type="list")
+        for index, message in enumerate(map(json.loads, server.lrange(queue, 0, len(ids) - 1))):
+            del message["sent-at"]
+            server.lset(queue, index, json.dumps(message))
+
+    send_like_plain_celery("a", "b")
+    (row,) = documents(shop, "backlog count")[0]["tasks"]
+    send_like_plain_celery("c", "d", "e")
+
+    assert json.loads(changed(shop, "set-aside", "works", f"--counted={json.dumps(row['counted'])}").stdout)["count"] == 2
+    assert [task["state"] for task in documents(shop, "task a", "task b", "task c")] == ["set-aside", "set-aside", "queued"]

@@ -13,6 +13,7 @@ from typing import cast
 
 from celery_platform._brokers.connections import redis_client
 from celery_platform._brokers.options import SOCKET_TIMEOUT
+from celery_platform._brokers.redis.backlog import Arrivals
 from celery_platform._brokers.redis.message import Summary, bounded_name
 from celery_platform._brokers.redis.set_aside import Group, SetAsideStore
 from celery_platform._core.layout import PRIORITIES
@@ -43,8 +44,8 @@ class Row:
     oldest_seconds: int | None = None
     #: The waiting tasks by age class.
     ages: Counter[str] = field(default_factory=lambda: Counter(dict.fromkeys([*AGES, UNKNOWN_AGE], 0)))
-    #: The Unix time at which the latest task was sent, by its sender's clock.
-    counted: float = 0
+    #: Tells these tasks from those that arrive later.
+    counted: Arrivals = field(default_factory=Arrivals)
 
     @classmethod
     def unexamined(cls, queue: str, waiting: int) -> Row:
@@ -93,7 +94,7 @@ class Tally:
             self._named[key] = Row(*key)
         row = self._named[key]
         row.count(summary.age(now))
-        row.counted = max(row.counted, summary.sent or 0)
+        row.counted = row.counted.including(summary)
 
     def _merge_rarest(self) -> None:
         for key in sorted(self._named, key=lambda key: -self._named[key].total)[MAX_NAMES:]:

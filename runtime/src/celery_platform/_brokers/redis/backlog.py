@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator
-from math import inf
 from typing import NamedTuple
 
 from celery_platform._brokers.redis import pages
@@ -26,6 +25,17 @@ class Moved(NamedTuple):
 
     examined: int
     set_aside: int
+
+
+class Arrivals(NamedTuple):
+    """Identifies counted tasks: the Unix time at which the latest was sent, and the number that do not record such a time."""
+
+    latest: float = 0
+    undated: int = 0
+
+    def including(self, summary: Summary) -> Arrivals:
+        """Return the arrivals with one more task."""
+        return Arrivals(max(self.latest, summary.sent or 0), self.undated + (summary.sent is None))
 
 
 class RedisBacklog:
@@ -54,18 +64,12 @@ class RedisBacklog:
             found = [(summarize(message), due) for _, due, message in page]
             yield [summary if due < 0 else summary._replace(due=due) for summary, due in found]
 
-    def set_aside(self, queue: str, task: str, dry_run: bool = False, until: float = inf) -> Iterator[Moved]:
-        """Set aside a queue's tasks of one name that were not sent after a Unix time, and yield each step. A dry run only counts them."""
-
-        def matches(summary: Summary) -> bool:
-            return summary.task == task and (summary.sent or 0) <= until
-
-        def selects(message: bytes | None) -> bool:
-            return message is not None and matches(summarize(message))
-
+    def set_aside(self, queue: str, task: str, dry_run: bool = False, counted: Arrivals | None = None) -> Iterator[Moved]:
+        """Set aside a queue's tasks of one name, or only those of an earlier count, and yield each step. A dry run only counts them."""
         if dry_run:
-            yield from (Moved(len(page), sum(map(matches, page))) for page in self.read(queue))
+            yield from (Moved(len(page), sum(summary.task == task for summary in page)) for page in self.read(queue))
             return
+        selects = self._selector(queue, task, counted)
 
         yield from self._walk_scheduled(queue, task, selects, held=False)
         for priority in PRIORITIES:
@@ -74,6 +78,26 @@ class RedisBacklog:
             for step in ListWalk(self._client, self._prefix + list_key(queue, priority), removal):
                 yield Moved(len(step.messages), step.removed)
         yield from self._walk_scheduled(queue, task, selects, held=True)
+
+    def _selector(self, queue: str, task: str, counted: Arrivals | None) -> Callable[[bytes | None], bool]:
+        """Return the test for the messages to set aside. A walk meets the newest first, so it skips the surplus of undated messages."""
+        surplus = 0
+        if counted and counted.undated:
+            undated = sum(summary.task == task and summary.sent is None for page in self.read(queue) for summary in page)
+            surplus = max(0, undated - counted.undated)
+        # A walk may examine a message several times.
+        positions: dict[int, int] = {}
+
+        def selects(message: bytes | None) -> bool:
+            if message is None or (summary := summarize(message)).task != task:
+                return False
+            if counted is None:
+                return True
+            if summary.sent is not None:
+                return summary.sent <= counted.latest
+            return surplus <= positions.setdefault(hash(message), len(positions)) < surplus + counted.undated
+
+        return selects
 
     def _walk_scheduled(self, queue: str, task: str, selects: Callable[[bytes | None], bool], *, held: bool) -> Iterator[Moved]:
         anchor = [b"", b"0"] if held else []
