@@ -320,3 +320,10 @@ def test_console_keeps_two_applications_apart_and_names_their_missing_workers(si
 
     with console(site.folder / "hosts.yml") as url:
         assert [wait_for(name, lambda name=name: missing(name), seconds=90, every=0.5) for name in ("shop", "blog")] == [["a"], ["b"]]
+
+
+@slow
+def test_missing_worker_is_named_with_its_application(site):
+    site.program("celery-platform", "echo celery@default.a")
+
+    assert site.run("workers").stderr == b"Warning: shop: celery@default.b did not reply.\n"

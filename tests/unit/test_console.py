@@ -30,10 +30,10 @@ def group(task, *ids, reason="failed", failed=EARLIER, queue="default"):
 class Site:
     """A console whose operations answer from `groups` and `problems`."""
 
-    def __init__(self, broker="redis", **options):
+    def __init__(self, broker="redis", answers=(), **options):
         self.broker, self.groups, self.problems = broker, [group("mail", "2", "1")], []
         self.reads, self.changes, self.skipped = Counter(), [], 0
-        self.status = None
+        self.status, self.answers = None, dict(answers)
         self.may_end = threading.Event()
         self.may_end.set()
         self.console = state.Console(self.run, "production", ["shop", "blog"], **options)
@@ -54,7 +54,7 @@ class Site:
         answers = {
             "totals": {"broker": self.broker, "queues": [], "dead_letters": count},
             "groups": {"groups": self.groups, "stored": count},
-        }
+        } | self.answers
         if operation == "status" and self.status:
             return Report(self.status)
         if not self.problems and do[0] == "show":
@@ -291,3 +291,11 @@ def test_deleting_a_whole_group_by_its_ticks_returns_to_the_other_groups():
     outcomes = [site.post(site.post(f"/failures/delete?group={key}", selected="", id=ids).location) for ids in (["1"], ["1", "2"])]
 
     assert ["group=" in outcome.location for outcome in outcomes] == [True, False]
+
+
+@pytest.mark.parametrize("waiting", [0, 1])
+def test_older_count_by_name_does_not_contradict_the_queue_s_total(waiting):
+    queue = {"name": "default", "waiting": waiting, "held": 0, "scheduled": 0, "oldest_seconds": None}
+    site = Site(answers={"totals": {"broker": "redis", "queues": [queue], "dead_letters": 0}, "count": {"tasks": []}})
+
+    assert ("No task is waiting" in site.get("/queue?name=default")) == (not waiting)

@@ -73,5 +73,5 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
     if fleet.operation.name == "workers":
         answers = {applications[host]: result for host, result in results.items() if result.get("rc") == 0}
         extra["missing"] = [worker for application, result in answers.items() for worker in workers.missing(fleet, application, result)]
-        warnings += [f"{worker['name']} did not reply." for worker in extra["missing"]]
+        warnings += [f"{worker['application']}: {worker['name']} did not reply." for worker in extra["missing"]]
     return Report(data, report["output"], report["problems"], warnings, report["changed"], extra)
