@@ -137,6 +137,11 @@ def test_ordering_cycle_is_found_through_other_units():
         ("sh -c 'psql $URL && b'", []),
         ("""awk '$5 > 1' '$URL' "a && b" \\; https://example.org/?a=1&b=2 pa$$word""", []),
         ('psql "$URL" --command "select $func"', ["$URL"]),
+        ("alembic -c $URL upgrade head", ["$URL"]),
+        ('psql "$URL" -c "select 1"', ["$URL"]),
+        ('/bin/sh -c "$URL --check"', []),
+        ("find . -name *.pyc -exec rm {} ;", []),
+        ("find . -exec rm {} ; -print; b", [";"]),
         ("a&&b; c >log 2>&1 | d $OTHER $(date)", ["&&", ";", ">", "2>&", "|", "$(", "$OTHER"]),
     ],
 )

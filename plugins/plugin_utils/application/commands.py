@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import pairwise
+from pathlib import PurePath
 from typing import Any
 
 from ...module_utils.host.text import printable
@@ -15,6 +17,9 @@ QUOTED = re.compile(r"""\\.|"(?:\\.|[^"\\])*"|'[^']*'""", re.DOTALL)
 #: An operator at the start of a word, or a semicolon at its end. Within a word, as in a URL or `celery>=5`, it is meant literally.
 OPERATOR = re.compile(r"(?<!\S)(?:\d?[<>|&]+|\$\()|&&|;(?!\S)")
 VARIABLE = re.compile(r"\$\{?([A-Za-z_]\w*)")
+#: The semicolon that ends `find -exec` is an argument of find.
+FIND_TERMINATOR = re.compile(r"(\s-exec(?:dir)?\s[^;]*\s);")
+SHELLS = {"sh", "bash", "dash", "zsh"}
 
 
 def _words(command: str) -> list[str]:
@@ -29,6 +34,17 @@ def invalid_commands(commands: Iterable[str]) -> list[str]:
     return [f"command {number}" for number, command in enumerate(commands, 1) if not _words(command)]
 
 
+def _scripts(command: str) -> list[str]:
+    """Return the arguments of `-c`, which have their own interpreter, as in `sh -c` and `python -c`.
+
+    Unless a shell gets it, an argument that starts with a variable is a value, as in `alembic -c $CONFIG`.
+    """
+    words = _words(command)
+    has_shell = any(PurePath(word).name in SHELLS for word in words)
+    arguments = [argument for option, argument in pairwise(words) if re.fullmatch(r"-[a-z]*c", option)]
+    return [argument for argument in arguments if has_shell or not VARIABLE.match(argument)]
+
+
 def shell_syntax(commands: Iterable[str], variables: Iterable[str]) -> list[str]:
     """Return the operators and the variables that only a shell would interpret. Quoted and escaped text is meant literally.
 
@@ -38,15 +54,14 @@ def shell_syntax(commands: Iterable[str], variables: Iterable[str]) -> list[str]
     found = []
     for command in map(str, commands):
         unquoted = QUOTED.sub("_", command)
-        found += OPERATOR.findall(unquoted)
-        # The script of `sh -c` has its own interpreter.
-        if any(re.fullmatch(r"-[a-z]*c", word) for word in _words(command)):
-            continue
+        found += OPERATOR.findall(FIND_TERMINATOR.sub(r"\1", unquoted))
+        interpreted = VARIABLE.findall(" ".join(_scripts(command)))
         names = VARIABLE.findall(unquoted)
         for text in QUOTED.findall(command):
             if text.startswith('"'):
                 names += [name for name in VARIABLE.findall(text) if name in known]
-        found += [f"${name}" for name in names if name in known or name.isupper()]
+        literal = [name for name in names if name not in interpreted]
+        found += [f"${name}" for name in literal if name in known or name.isupper()]
     return list(dict.fromkeys(found))
 
 
