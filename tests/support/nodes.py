@@ -51,6 +51,13 @@ class Node:
         key, options = self.variables["ansible_ssh_private_key_file"], shlex.split(self.variables["ansible_ssh_common_args"])
         return ["ssh", "-i", key, *options, f"root@{self.address}", shlex.join(command)]
 
+    def reboot(self) -> None:
+        """Reboot the only host of a lab, and wait until it has booted."""
+        command = ["podman", "ps", "--filter", f"label=celery-lab={self.inventory}", "--format", "{{.Names}}"]
+        name = subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
+        subprocess.run(["podman", "restart", "--time=30", name], check=True, capture_output=True)
+        self.booted()
+
     def booted(self) -> None:
         """Wait until the host has booted, and none of its units has failed."""
 

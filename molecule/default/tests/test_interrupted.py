@@ -65,14 +65,6 @@ def kill_a_run(node: Node, settings: dict[str, object], task: str, seconds: floa
     run.wait()
 
 
-def reboot(node: Node) -> None:
-    """Reboot the host and wait until it has booted."""
-    command = ["podman", "ps", "--filter", f"label=celery-lab={node.inventory}", "--format", "{{.Names}}"]
-    name = subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
-    subprocess.run(["podman", "restart", "--time=30", name], check=True, capture_output=True)
-    node.booted()
-
-
 def serves(node: Node, orders: Celery) -> None:
     """Check that all services run, each with what is current, and that each queue is served."""
     for unit in UNITS:
@@ -95,7 +87,7 @@ def test_killed_deploy_leaves_a_working_host(node: Node, orders: Celery, tmp_pat
             # A build that shares its dependencies has finished by then.
             settings["celery_app_build_id"] = "interrupted"
         kill_a_run(node, settings, task, seconds)
-        reboot(node)
+        node.reboot()
         serves(node, orders)
 
     # The last one again, to its end: what the killed one has begun is done, and nothing is left to do.

@@ -8,6 +8,7 @@ import string
 import pytest
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.syntax import escape
 
+from support.leaks import leaks_on_host
 from support.nodes import REDIS_IMPLEMENTATION, Node, texts
 
 testinfra_hosts = ["ansible://celery_worker"]
@@ -127,50 +128,8 @@ def test_celery_exec_tells_why_systemd_could_not_start_a_command(node: Node) -> 
 
 @pytest.mark.promise("A local user searches for secrets")
 def test_no_secret_is_readable_by_others(node: Node) -> None:
-    """Look where secrets leak: command lines, environments, units, the journal, and every file that `nobody` can read.
-
-    Only the services' own environments hold what is meant for them.
-    """
     given = [node.secrets["vault_redis_requirepass"][::-1], node.variables["celery_app_credentials"]["provider_password"]]
-    found = node.python(
-        f"""
-import os, pathlib, subprocess
-secrets, given = {list(texts(node.secrets).values())!r}, {given!r}
-
-def look(where, text, *others):
-    for number, secret in enumerate([*secrets, *others]):
-        if secret.encode() in text:
-            print(where, "holds secret", number)
-
-for process in pathlib.Path("/proc").glob("[0-9]*"):
-    for name in ("cmdline", "environ"):
-        try:
-            ours = name == "environ" and process.stat().st_uid == {node.host.user("celery-orders").uid}
-            look(process / name, (process / name).read_bytes(), *([] if ours else given))
-        except OSError:
-            pass
-run = lambda *command: subprocess.run(command, capture_output=True).stdout
-look("systemctl show", run("systemctl", "show", "*", "--all"), *given)
-look("systemctl cat", run("systemctl", "cat", "*"), *given)
-look("the journal", run("journalctl", "--no-pager", "--output=export"), *given)
-look("acl file", pathlib.Path("/etc/{REDIS_IMPLEMENTATION}/users.acl").read_bytes())
-
-os.setgroups([]), os.setgid(65534), os.setuid(65534)
-read = 0
-for top in ("/etc", "/opt", "/var", "/run", "/tmp", "/home", "/root", "/srv", "/usr/local"):
-    for folder, _, files in os.walk(top):
-        for name in files:
-            path = os.path.join(folder, name)
-            if os.path.isfile(path) and os.access(path, os.R_OK) and os.path.getsize(path) < 20_000_000:
-                with open(path, "rb") as file:
-                    look(path, file.read(), *given)
-                read += 1
-print("read", read)
-"""
-    )
-    report = found.splitlines()
-    assert int(report.pop().removeprefix("read ")) > 100
-    assert report == []
+    assert leaks_on_host(node, list(texts(node.secrets).values()), given) == []
 
 
 def test_what_the_application_is_given_arrives_as_it_is_written(node: Node) -> None:
