@@ -299,3 +299,8 @@ def test_older_count_by_name_does_not_contradict_the_queue_s_total(waiting):
     site = Site(answers={"totals": {"broker": "redis", "queues": [queue], "dead_letters": 0}, "count": {"tasks": []}})
 
     assert ("No task is waiting" in site.get("/queue?name=default")) == (not waiting)
+
+
+@pytest.mark.parametrize("broker", ["redis", "rabbitmq"])
+def test_schedule_promises_a_list_of_countdowns_only_on_redis(broker):
+    assert ("on their queue's page" in Site(broker).get("/schedule")) == (broker == "redis")

@@ -258,3 +258,12 @@ def test_later_tasks_without_a_sent_time_are_not_set_aside(shop, redis_url):
 
     assert json.loads(changed(shop, "set-aside", "works", f"--counted={json.dumps(row['counted'])}").stdout)["count"] == 2
     assert [task["state"] for task in documents(shop, "task a", "task b", "task c")] == ["set-aside", "set-aside", "queued"]
+
+
+@on_redis
+def test_dead_letter_that_failed_after_the_count_is_reported_as_skipped(shop):
+    store_of(shop.producer()).add(letter())
+
+    (answer,) = batch(shop, f"dead-letters purge 1 --yes --until={iso(1)}")
+
+    assert (answer["rc"], "may have failed again" in answer["stderr"]) == (1, True)

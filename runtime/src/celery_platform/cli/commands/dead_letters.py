@@ -193,7 +193,7 @@ def replay(ids: tuple[str, ...], stdin: bool, everything: bool, yes: bool, **fil
         selected = _selected(store, ids, everything, filters, skip_finished=everything and not filters["reason"])
         if selected and not yes and everything:
             confirm(f"Replay {len(selected)} tasks?")
-        _report("replayed", store.replay([*selected], Progress("Replayed", len(selected)).add), selected, ids)
+        _report("replayed", store.replay([*selected], Progress("Replayed", len(selected)).add), selected, ids, filters["until"])
 
 
 @dead_letters.command()
@@ -205,10 +205,12 @@ def purge(ids: tuple[str, ...], stdin: bool, everything: bool, yes: bool, **filt
         selected = _selected(store, ids, everything, filters)
         if selected and not yes:
             confirm(f"Permanently delete {len(selected)} dead letters?")
-        _report("deleted", store.remove([*selected], Progress("Deleted", len(selected)).add), selected, ids)
+        _report("deleted", store.remove([*selected], Progress("Deleted", len(selected)).add), selected, ids, filters["until"])
 
 
-def _report(done: str, count: int, selected: dict[str, str], ids: tuple[str, ...]) -> None:
+def _report(done: str, count: int, selected: dict[str, str], ids: tuple[str, ...], until: object) -> None:
+    if until is not None and set(ids) - set(selected):
+        click.echo("Tasks that failed after the count (--until) were skipped. Those below may have failed again since.", err=True)
     # If another command has taken some of the tasks, only the number of the others is known.
     report_tasks(Counter(selected.values()) if count == len(selected) else Counter({UNKNOWN_NAME: count}))
     report(done, count, selected, ids, "dead letter")
