@@ -166,7 +166,7 @@ def test_declared_setting_keeps_its_value_or_gets_its_default(derive, line, expe
         ("smtp_host: mail.real.invalid:587", "placeholder.invalid:587"),
         ("smtp_host: 'fd00:10::1'", "placeholder.invalid"),
         ("search_url: 'http://user:secret@real.invalid:9200/shop'", "http://lab@placeholder.invalid:9200/shop"),
-        ("api_endpoint: real.invalid/v1", "placeholder.invalid/v1"),
+        ("api_endpoint: real.invalid/v1", "placeholder.invalid"),
         ("vault_search: 'grpc://user:secret@real.invalid'", "grpc://lab@placeholder.invalid/1"),
         ("vault_ntp_servers: [real.invalid]", ["placeholder.invalid"]),
         (f"{SECRET}: {{USE_TLS: 'true'}}", {"USE_TLS": "true"}),

@@ -41,7 +41,7 @@ def stand_in(address: str) -> str:
         if rest.count("@") == parts.netloc.count("@"):
             port = parts.port
     # Clients such as Sentry's reject a URL without a login.
-    login = "lab@" if scheme and "@" in rest else ""
+    login = "lab@" if "@" in rest else ""
     server = f"{PLACEHOLDER}:{port}" if port else PLACEHOLDER
     # This path is valid as the name of a database, and as the number of a database or a project.
     path = "/0" if scheme and "/" in rest else ""
