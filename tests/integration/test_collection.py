@@ -184,14 +184,15 @@ def initialized(installed, tmp_path_factory):
     return project, inventory
 
 
-def test_init_ignores_private_files_but_not_the_vault_or_the_ca(initialized):
+def test_init_ignores_private_files_and_the_unencrypted_vault_but_not_the_ca(initialized):
     project, inventory = initialized
     private = {".vault_pass", "vault-password.txt", "backup.key", ".venv/bin/python", ".lab/id", "backups/shop/redis.age"}
     private |= {f"{inventory}/{name}" for name in ("lab.yml", "vendor/a.whl", "group_vars/all/.vault.yml.new")}
+    vault = {f"{inventory}/group_vars/all/{name}" for name in ("vault.yml", ".gitignore")}
     project.write(dict.fromkeys([*private, f"{inventory}/pki/ca.key", "lab.yml", "vendor/library.py"], ""))
     git(project.folder, "init", "--quiet")
 
-    assert set(git(project.folder, "ls-files", "--others", "--ignored", "--exclude-standard")) == private
+    assert set(git(project.folder, "ls-files", "--others", "--ignored", "--exclude-standard")) == private | vault
 
 
 def test_init_writes_the_given_host(initialized):

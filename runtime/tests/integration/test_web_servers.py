@@ -55,6 +55,7 @@ def test_sending_and_waiting(shop, server, redis_url, request, tmp_path):
     shop.set(queues='["default", "idle"]', publish_timeout=str(10 * PATIENCE))
     port, sent, client = free_port(), [], redis.Redis.from_url(redis_url)
     variables = uwsgi_environment(shop, tmp_path / "packages") if server == "uwsgi" else {}
+    variables["SHOP_IS_WEB_SERVER"] = "yes"
     web = shop.background(*SERVERS[server].format(port=port).split(), CELERY_LOADER="celery_platform.producer:Loader", **variables)
 
     def visit(number, kind=""):

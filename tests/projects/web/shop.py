@@ -60,6 +60,6 @@ async def asgi(scope, _, respond):
 
 # In a large application, full collections are too rare to close connections.
 gc.set_threshold(700, 10, 10**6)
-if "CELERY_LOADER" in os.environ:
+if "SHOP_IS_WEB_SERVER" in os.environ:
     # A server that preloads the application forks with these connections.
     wait(send("one", 0))

@@ -7,9 +7,9 @@ import re
 #: Begins the line on standard error in which a command names the tasks that it has changed.
 TASKS_LINE = "Tasks affected: "
 _COLOUR_CODE = re.compile(r"\x1b\[[0-9;:]*m")
-#: Control characters, line separators, direction overrides, and surrogates, which cannot be encoded. str.isprintable() would also
-#: reject ordinary text, such as Japanese spaces and the joiners in Persian and in emoji.
-_CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
+#: Control characters, line separators, direction overrides, and code points that are no characters. str.isprintable() would
+#: also reject ordinary text, such as Japanese spaces and the joiners in Persian and in emoji.
+_CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff\ufffe\uffff]")
 
 
 def without_colours(text: str) -> str:

@@ -62,7 +62,10 @@ class TextFormatter(logging.Formatter):
         """Return the full text of a record. Further lines are indented, so that a crafted task name cannot forge log lines."""
         # Masked after the colours are removed, because a highlighter may have split a secret.
         text = self.mask(without_colours(super().format(record)))
-        return text if text.isprintable() else printable(text, keep="\n\t").replace("\n", "\n  ")
+        if text.isprintable():
+            return text
+        # The escapes keep the bytes of a file name that is not UTF-8.
+        return printable(text.encode(errors="backslashreplace").decode(), keep="\n\t").replace("\n", "\n  ")
 
 
 class JsonFormatter(logging.Formatter):
