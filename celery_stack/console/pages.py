@@ -106,7 +106,9 @@ def failures() -> str:
     command = dead_letters(application())
     previous = console().readings.peek(command)
     # A full store keeps its count while its content changes.
-    max_age: float = POLL_SECONDS if _has_changed(previous) or previous.report.problems else 60 if can_browse() else 600
+    max_age: float = 60 if can_browse() else 600
+    if _has_changed(previous) or previous.report.problems:
+        max_age = POLL_SECONDS
     if console().actions.running():
         max_age = math.inf
     elif not (can_browse() or previous.report.problems):

@@ -286,13 +286,11 @@ def test_second_environment_has_the_same_settings_but_its_own_hosts_and_secrets(
 
 
 OLD = "[project]\nname = 'shop'\nversion = '1'\nrequires-python = '>=3.11,<4'\ndependencies = ['celery[redis]==5.3.6']\n"
-#: Without a source, Pipenv's digest also covers the extra indexes in this machine's pip.conf.
-PIPENV_SOURCE = "[[source]]\nname = 'pypi'\nurl = 'https://pypi.org/simple'\nverify_ssl = true\n"
 TOOLS = {
     "pip": ({"requirements.txt": "celery==5.2.7\nkombu==5.2.4\nbilliard==3.6.4.0\nvine==5.0.0\n"}, "true"),
     "uv": ({"pyproject.toml": OLD}, "uv lock"),
     "poetry": ({"pyproject.toml": OLD + "[tool.poetry]\npackage-mode = false\n"}, "poetry lock"),
-    "pipenv": ({"Pipfile": f"{PIPENV_SOURCE}[packages]\ncelery = '==5.3.6'\n"}, "pipenv lock"),
+    "pipenv": ({"Pipfile": "[packages]\ncelery = '==5.3.6'\n"}, "pipenv lock"),
 }
 
 
@@ -304,7 +302,8 @@ def test_printed_upgrade_command_works(tmp_path, monkeypatch, tool):
     shop = write(tmp_path / "shop", files | {"shop.py": APPLICATION})
     # init tries the command before it prints it, so the project's tool must be on the PATH.
     for name in ("poetry", "pipenv"):
-        write(tmp_path, {f"bin/{name}": f'#!/bin/sh\nexec uvx {name} "$@"\n'})
+        # Pipenv's digest would also cover the extra indexes in this machine's pip.conf.
+        write(tmp_path, {f"bin/{name}": f'#!/bin/sh\nPIP_CONFIG_FILE=/dev/null exec uvx {name} "$@"\n'})
         (tmp_path / "bin" / name).chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}/bin:{os.environ['PATH']}")
     for name in ("WORKON_HOME", "POETRY_VIRTUALENVS_PATH"):

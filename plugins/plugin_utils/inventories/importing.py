@@ -30,7 +30,7 @@ def names_server(name: str, value: str) -> bool:
 
 
 def stand_in(address: str) -> str:
-    """Return a URL or a host for PLACEHOLDER. It is built anew, and takes only the scheme and the port from the address."""
+    """Return a URL or a host for PLACEHOLDER. It takes only the scheme and the port from the address."""
     found = re.match(r"[\w+]+://", address)
     scheme = found[0] if found else ""
     rest = address.removeprefix(scheme)
