@@ -32,5 +32,5 @@ def test_maintain_renews_loads_and_backs_up_without_deploying(node, tmp_path):
     assert "undeployed" not in due.host.check_output(f"openssl x509 -text -in {FOLDER}/host.crt")
     assert not due.host.file("/etc/redis/celery-platform.conf").contains("max-lag 77")
     assert len(list(tmp_path.glob("backups/backup-*"))) == 1
-    assert "APPLICATION RESULTS" in " ".join(run.stdout.split())
+    assert "DEAD LETTERS RESULTS orders" in " ".join(run.stdout.split())
     assert "critical" in run.stdout.partition("Saved")[2]
