@@ -43,6 +43,7 @@
     path: "{{ __restore_directory }}/redis.rdb"
     selection: "{{ __restore.selection }}"
   register: __restore_loaded
+  # The report fails the run, after it has shown which parts were restored.
   failed_when: false
   when: inventory_hostname == __restore.redis
 
@@ -64,6 +65,7 @@
     __job: "{{ __restore.jobs[inventory_hostname] }}"
     __present: "{{ hostvars[__restore.rabbitmq].__restore_waiting.ids[__job.application] if __restore.rabbitmq else [] }}"
   register: __restore_application
+  # The report fails the run, after it has shown which parts were restored.
   failed_when: false
   when:
     - inventory_hostname in __restore.jobs
