@@ -41,7 +41,7 @@ EXECUTED = {
 }
 #: The other commands are queued in a transaction that never runs. Redis checks names and permissions when it queues a command.
 QUEUED = {
-    **dict.fromkeys(("DEL", "EXISTS", "GET", "HLEN", "INCR", "LLEN", "MGET", "PTTL", "RPOP", "SMEMBERS", "ZCARD"), "KEY"),
+    **dict.fromkeys(("DEL", "EXISTS", "GET", "HLEN", "INCR", "LLEN", "LPOP", "MGET", "PTTL", "RPOP", "SMEMBERS", "ZCARD"), "KEY"),
     **dict.fromkeys(("BRPOP", "BZPOPMIN", "EXPIRE", "HDEL", "HGET", "INCRBY", "LPUSH", "PEXPIRE"), "KEY 1"),
     **dict.fromkeys(("RPUSH", "SADD", "SET", "SREM", "ZRANK", "ZREM"), "KEY 1"),
     **dict.fromkeys(("HSET", "HSETNX", "LRANGE", "LREM", "LSET", "SETEX", "ZADD", "ZCOUNT"), "KEY 1 1"),
