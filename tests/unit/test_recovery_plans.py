@@ -1,6 +1,9 @@
 """The detection of lost data, and the decisions of a restore."""
 
 import pytest
+from ansible_collections.celery_platform.stack.plugins.module_utils.formats.text import TASKS_LINE
+from ansible_collections.celery_platform.stack.plugins.module_utils.host.audit_log import Store
+from ansible_collections.celery_platform.stack.plugins.module_utils.remote import commands
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import data_identity, restore
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.options import RefusedError
 
@@ -78,6 +81,13 @@ def test_restore_follows_the_history():
     assert plan(runs[1:])["pauses"] == {}
     intact = plan(runs, live="old")
     assert (intact["pauses"], intact["selection"]["reschedule"]) == ({}, False)
+
+
+def test_restore_reads_a_revoke_that_the_host_has_recorded_with_its_task_count(tmp_path):
+    audit = {"directory": str(tmp_path), "record": run("revoke", "one") | {"id": "1"}}
+    commands.run(["sh", "-c", f"echo '{TASKS_LINE}1, named shop.mail (1)' >&2"], audit)
+
+    assert plan(Store(str(tmp_path)).history(1))["selection"]["revoked"] == {"shop": ["one"]}
 
 
 @pytest.mark.parametrize(("roles", "error"), [({"a": MASTER, "b": MASTER}, "Several hosts"), ({"a": {"msg": "refused"}}, "a: refused")])

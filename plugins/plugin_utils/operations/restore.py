@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from ...module_utils.formats import recovery_rules as rules
+from ...module_utils.formats.text import TASKS_LINE
 from ...module_utils.host.text import duration
 from ..commands import command
 from .backup import application_hosts, rabbitmq_host
@@ -45,7 +46,9 @@ class History:
     def arguments(self, operation: str, application: str) -> Iterator[list[str]]:
         """Yield the arguments of each run of an on-call operation, as on_call.py records them."""
         for run in self._runs:
-            name, _, subject = run["details"].partition(": ")
+            # The host appends the affected tasks when the command has ended.
+            typed = run["details"].partition(f". {TASKS_LINE}")[0]
+            name, _, subject = typed.partition(": ")
             if run["operation"] == operation and name == application:
                 yield [word for word in subject.split() if word != "--yes"]
 
