@@ -8,6 +8,7 @@ import sqlite3
 import subprocess
 import sys
 import time
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -350,7 +351,8 @@ beat.ScheduleEntry._next_instance = delete_and_advance
 def test_imported_last_run_decides_when_an_entry_is_due(shop, scheduler):
     (shop.site.folder / "stored").touch()
     times = shop.site.folder / "beat-last-runs.json"
-    times.write_text(json.dumps({"daily": time.time() - 25 * 3600, "recent": time.time() - 23 * 3600, "removed": 1}))
+    recent = int(time.time()) - 23 * 3600
+    times.write_text(json.dumps({"daily": time.time() - 25 * 3600, "recent": recent, "removed": 1}))
     shop.use(scheduler, f"daily('recent'); os.environ['HOME'] = {str(shop.site.folder)!r}")
     shop.beat()
     shop.fall_due()
@@ -358,6 +360,9 @@ def test_imported_last_run_decides_when_an_entry_is_due(shop, scheduler):
     assert len(shop.settled()) == 1
     assert shop.ids("recent") == []
     assert not times.exists()
+    # The next backup reads the time from this list.
+    listed = json.loads(shop.site.run("python", "-m", "celery_platform.cli", "periodic", "list", "--json").stdout)["entries"]
+    assert {entry["entry"]: entry["last_run"] for entry in listed}["recent"] == datetime.fromtimestamp(recent, UTC).isoformat()
 
 
 def test_redbeat_entry_that_its_task_deletes_stays_deleted(shop):
