@@ -125,9 +125,19 @@ def test_damaged_or_unsent_backup_does_not_count(tmp_path, damage, problem, loca
     store(tmp_path, NOW, uploads=problem == "not uploaded")
     path = tmp_path / backups.backup_name(NOW)
     path.write_bytes(damage(path.read_bytes()))
-    record = {"deployed": NOW, "last": NOW, "location": backups.backup_location(str(tmp_path)) if location == "here" else location}
+    last = 0 if problem == "not uploaded" else NOW
+    record = {"deployed": NOW, "last": last, "location": backups.backup_location(str(tmp_path)) if location == "here" else location}
 
     health = backups.backup_health([record], str(tmp_path), HOUR, NOW)
 
     assert health["summary"] == "Last backup: none"
     assert problem in health["problems"][0]
+
+
+def test_uploaded_copy_of_the_directory_counts_on_a_new_controller(tmp_path):
+    store(tmp_path, NOW, uploads=True)
+
+    health = backups.backup_health([{"deployed": NOW, "last": NOW, "location": "lost controller"}], str(tmp_path), HOUR, NOW)
+
+    assert health["problems"] == []
+    assert backups.backup_name(NOW) in health["summary"]

@@ -66,13 +66,14 @@ def redis_masters(roles: Mapping[str, Mapping[str, Any]]) -> list[str]:
     return [host for host in masters if roles[host]["replicas"]] or masters
 
 
-def _newest_usable(files: Sequence[str]) -> tuple[str, dict[str, str]]:
-    """Return the name of the first file that counts, and the flaw of each file before it."""
+def _newest_usable(files: Sequence[str], recorded: int) -> tuple[str, dict[str, str]]:
+    """Return the name of the first file that counts, and the flaw of each file before it. `recorded` is the hosts' last backup time."""
     flawed = {}
     for file in files:
         if not archive.is_intact(Path(file)):
             flawed[file] = "is empty or damaged"
-        elif archive.upload_marker(Path(file)).exists():
+        # A command that uploads the whole directory also copies the marker. The hosts record a backup only after its upload.
+        elif archive.upload_marker(Path(file)).exists() and backup_time(file) != recorded:
             flawed[file] = "was not uploaded"
         else:
             return os.path.basename(file), flawed
@@ -94,7 +95,7 @@ def backup_health(
     record = max(records, key=lambda one: one["last"])
     files = backup_files(directory) if files is None else files
     # A file that is dated in the future would hide every missed backup.
-    newest, flawed = _newest_usable([file for file in files if backup_time(file) <= now + CLOCK_SKEW])
+    newest, flawed = _newest_usable([file for file in files if backup_time(file) <= now + CLOCK_SKEW], record["last"])
     advice = f"Run `{command('backup')}`, and check its cron job."
     local = backup_time(newest)
     # On the controller that took the last backup, only a file proves that it still exists.
