@@ -90,6 +90,16 @@ def test_restore_reads_a_revoke_that_the_host_has_recorded_with_its_task_count(t
     assert plan(Store(str(tmp_path)).history(1))["selection"]["revoked"] == {"shop": ["one"]}
 
 
+@pytest.mark.parametrize(("runs", "is_warned"), [([], True), ([run("deploy", started="2026-01-01T00:00:00Z")], False)])
+def test_restore_warns_if_revokes_may_be_missing_from_the_history(runs, is_warned):
+    loaded = {"a": {"added": {"scheduled": 1}, "omitted": {}}}
+    facts = {"file": "backup", "others": [], "manifest": {"saved": {}}, "applications": [], "now": 0, "check": True}
+
+    report = restore.report({"application": None, "dead_letters": False}, planned=plan(runs), loaded=loaded, restored=loaded, **facts)
+
+    assert ("The history of shop does not reach back to the backup" in report["text"]) == is_warned
+
+
 @pytest.mark.parametrize(("roles", "error"), [({"a": MASTER, "b": MASTER}, "Several hosts"), ({"a": {"msg": "refused"}}, "a: refused")])
 def test_restore_needs_exactly_one_master(roles, error):
     with pytest.raises(RefusedError, match=error):

@@ -97,6 +97,7 @@ def plan(
         `rabbitmq`: the host that lists the waiting tasks.
         `jobs` and `files`: the arguments of `_restore_application`, and the files to copy, by host.
         `pauses`: the queues that are paused again, by application.
+        `without_history`: the applications whose history does not reach back to the backup.
         `omitted`: the parts that have no place in this deployment.
     """
     manifest, files, chosen = decrypted["manifest"], decrypted["files"], options["application"] or ""
@@ -107,7 +108,7 @@ def plan(
     only_letters = bool(options["dead_letters"])
     revoked = {name: history.targets("revoke", name) for name in hosts}
     purged = {name: [] if only_letters else history.purged(name) for name in hosts}
-    result: dict[str, Any] = {"redis": "", "rabbitmq": "", "jobs": {}, "files": {}, "pauses": {}}
+    result: dict[str, Any] = {"redis": "", "rabbitmq": "", "jobs": {}, "files": {}, "pauses": {}, "without_history": []}
     result["omitted"] = [] if chosen else [name for name in files if name != REDIS_FILE and name.removesuffix(".jsonl") not in hosts]
     if REDIS_FILE in files and groups.get("redis"):
         result["redis"] = _master(roles)
@@ -118,6 +119,8 @@ def plan(
         result["omitted"].append(REDIS_FILE)
     for application in (one for one in applications if chosen in ("", one["name"])):
         name = application["name"]
+        if not history.is_complete([host for host in workers if host in application["hosts"]]):
+            result["without_history"].append(name)
         saved, part = manifest.get("applications", {}).get(name), f"{name}.jsonl"
         if not hosts[name]:
             if part in files:
@@ -128,7 +131,7 @@ def plan(
             jobs[first] = {"application": name}
         if saved and not only_letters and not is_intact.get(saved["broker"]):
             jobs |= {host: {"application": name, "runs": saved["runs"]} for host in hosts[name] if host in beats}
-            if history.is_complete([host for host in workers if host in application["hosts"]]):
+            if name not in result["without_history"]:
                 ended = set(history.targets("resume", name)) | (saved["pauses"].keys() - set(application["queues"]))
                 jobs[first]["pauses"] = {queue: pause for queue, pause in saved["pauses"].items() if queue not in ended}
                 result["pauses"][name] = list(jobs[first]["pauses"])
@@ -215,6 +218,11 @@ def report(
         lines += ["WARNING: This backup contains no tasks and no dead letters.", *(["--file selects an earlier backup:"] * bool(earlier))]
         lines += earlier
     lines += _outcome_lines(done, check) if done or not errors else ()
+    if planned["without_history"] and _totals(done, "added")[rules.SCHEDULED]:
+        lines.append(
+            f"WARNING: The history of {', '.join(planned['without_history'])} does not reach back to the backup. "
+            f"If you revoked a countdown since, run `{command('revoke ID')}` again, or it will run."
+        )
     paused, commits = dict(redis.get("pauses", {})), {}
     for host, job in planned["jobs"].items():
         name = job["application"]
