@@ -10,7 +10,7 @@ group and sends the body, in one transaction.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
 
@@ -54,10 +54,14 @@ class _DatabaseChords(extensions.Wrapper):
         return hasattr(self, "taskset_cls")
 
     def apply_chord(self, header_result_args: Any, *args: Any, **kwargs: Any) -> Any:
-        # A repeated run of the task before a chord sends the chord again, and a second counter would violate a constraint.
-        if self._counts_with_django and self._chord_counters(header_result_args[0]).exists():
-            return None
-        return super().apply_chord(header_result_args, *args, **kwargs)
+        if not self._counts_with_django:
+            return super().apply_chord(header_result_args, *args, **kwargs)
+        from django.db import IntegrityError, transaction
+
+        # A repeated run of the task before a chord sends the chord again, possibly at the same moment. The first counter stays.
+        with suppress(IntegrityError), transaction.atomic(using=self._chord_counters(header_result_args[0]).db):
+            return super().apply_chord(header_result_args, *args, **kwargs)
+        return None
 
     def on_chord_part_return(self, request: Context, state: str, *args: Any, **kwargs: Any) -> Any:
         if not (request.group and request.id):
