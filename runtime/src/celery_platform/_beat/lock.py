@@ -6,7 +6,6 @@ The lock has the key of RedBeat's own lock, which it replaces. It therefore also
 from __future__ import annotations
 
 import contextlib
-import json
 import logging
 import os
 import socket
@@ -14,12 +13,9 @@ import threading
 import time
 import uuid
 from collections.abc import Callable, Iterator
-from datetime import datetime
 from typing import NoReturn
 
 import redis
-from celery.beat import Scheduler
-from celery.utils.time import maybe_make_aware
 
 from celery_platform._brokers.redis import lua
 from celery_platform._core import sd_notify
@@ -153,35 +149,3 @@ class RedBeatLock:
 
     def release(self) -> None:
         """Do nothing. The lock is released after the scheduler has closed."""
-
-
-class LastRuns:
-    """Shares the last run times of a scheduler that keeps them in a local file. Otherwise, a takeover would repeat tasks."""
-
-    def __init__(self, client: redis.Redis, key: str, scheduler: Scheduler) -> None:
-        self.client, self.key, self.scheduler = client, key, scheduler
-        self.saved = ""
-
-    def load(self) -> None:
-        """Continue from the previous beat's times.
-
-        Raises:
-            redis.RedisError: if they cannot be read.
-        """
-        shared = json.loads(self.client.get(self.key) or "{}")
-        local = self._times()
-        for name, entry in self.scheduler.schedule.items():
-            # An entry that never ran here has the time at which this host first saw it.
-            if name in shared and (not entry.total_run_count or shared[name] > local[name]):
-                entry.last_run_at = datetime.fromtimestamp(shared[name], self.scheduler.app.timezone)
-
-    def save(self) -> None:
-        """Store the times if they have changed. If Redis is unavailable, the next call does so."""
-        times = json.dumps(self._times())
-        if times != self.saved:
-            with contextlib.suppress(*REDIS_ERRORS):
-                self.client.set(self.key, times)
-                self.saved = times
-
-    def _times(self) -> dict[str, float]:
-        return {name: maybe_make_aware(entry.last_run_at).timestamp() for name, entry in self.scheduler.schedule.items()}

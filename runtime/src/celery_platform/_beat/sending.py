@@ -41,7 +41,8 @@ class Sender:
     def __init__(self, scheduler: Any, settings: Settings, probe: BrokerProbe, lock: Lock | None) -> None:
         self.scheduler, self.settings, self.probe, self.lock = scheduler, settings, probe, lock
         self.unrecorded: dict[uuid.UUID, runs.Run] = {}
-        self.recorded: deque[uuid.UUID] = deque(maxlen=HISTORY)
+        #: As integers, which are much faster to search than UUID objects.
+        self.recorded: deque[int] = deque(maxlen=HISTORY)
         #: The entries whose `reserve` is deferred, by name.
         self.reserved: dict[str, ScheduleEntry] = {}
         #: The times (time.monotonic) of the next attempts for the entries that this tick has postponed, by name.
@@ -85,7 +86,7 @@ class Sender:
         id = runs.run_id(entry, self.settings)
         if id not in self.unrecorded:
             outage_at = self.probe.failed_at if self.is_catching_up else 0
-            self.unrecorded[id] = runs.Run(entry, uuid.uuid4() if id in self.recorded else id, outage_at, self._publish)
+            self.unrecorded[id] = runs.Run(entry, uuid.uuid4() if id.int in self.recorded else id, outage_at, self._publish)
         run = self.unrecorded[id]
         # RedBeat offers all due entries in one tick, during which an outage may begin.
         if time.monotonic() < run.retry_at or self._is_broker_down():
@@ -109,7 +110,7 @@ class Sender:
         run.retry_at = time.monotonic()
         self._record(entry.name)
         del self.unrecorded[id]
-        self.recorded.append(id)
+        self.recorded.append(id.int)
 
     def _postpone(self, entry: ScheduleEntry, run: runs.Run) -> None:
         self.reserved.pop(entry.name, None)

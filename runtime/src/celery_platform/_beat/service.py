@@ -24,7 +24,8 @@ from celery_platform._beat import django_schedule, imported_runs, redbeat_config
 from celery_platform._beat.broker_probe import BrokerProbe, disconnect
 from celery_platform._beat.embedded import EmbeddedBeat
 from celery_platform._beat.entries import DJANGO, FILE, REDBEAT, kind_of, overrides
-from celery_platform._beat.lock import ATTEMPTS, TIMEOUT, LastRuns, Lock, RedBeatLock
+from celery_platform._beat.last_runs import LastRuns
+from celery_platform._beat.lock import ATTEMPTS, TIMEOUT, Lock, RedBeatLock
 from celery_platform._beat.run_log import RunLog
 from celery_platform._beat.sending import ConfirmingScheduler, Sender
 from celery_platform._brokers import connections
