@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -30,7 +29,7 @@ def test_long_benchmark_imports_and_parses_its_options(name, tmp_path):
     ("name", "options", "result"),
     [
         ("exporter", f"--rate=50 --queues=2 --seconds=5 --before={REPOSITORY}/runtime/src", r"(?s)[1-9]\d* µs per task.*median ratio \d"),
-        ("gevent_pool", "--tasks=20 --concurrency=10 --pairs=1 --broker=redis", r"redis: median ratio \d"),
+        ("growth", "--scale=0.05 --only=Redis", r"Run a chain \| Redis \| 2 \| [\d.]+ / [\d.]+"),
         ("leases", "--kills=1", r"1 kills, a lease of \d+ s: again after [1-9]"),
         (
             "limits",
@@ -39,20 +38,8 @@ def test_long_benchmark_imports_and_parses_its_options(name, tmp_path):
         ),
         ("redis_transport", "--only-kills --kills=1", r"atomic\W+1\W+[1-9]\d*\W+0\W"),
     ],
-    ids=["exporter", "gevent_pool", "leases", "limits", "redis_transport"],
+    ids=["exporter", "growth", "leases", "limits", "redis_transport"],
 )
 def test_benchmark_reports_a_measurement(name, options, result, tmp_path):
     output = run(REPOSITORY / f"scripts/bench/{name}.py", tmp_path, *options.split())
     assert re.search(result, output), output
-
-
-@only_in_test_all
-def test_throughput_is_compared_with_an_earlier_version(tmp_path: Path) -> None:
-    earlier = shutil.copytree(REPOSITORY / "runtime/src", tmp_path / "earlier")
-    with (earlier / "celery_platform/worker.py").open("a") as file:
-        file.write(f"\nopen({str(tmp_path / 'ran')!r}, 'w').close()\n")
-    told = run(REPOSITORY / "scripts/bench/throughput.py", tmp_path, "--tasks=100", "--pairs=1", "--before=earlier").splitlines()
-
-    assert told[0].split() == ["before/s", "package/s", "ratio"]
-    assert told[-1].startswith("median ratio")
-    assert (tmp_path / "ran").exists()

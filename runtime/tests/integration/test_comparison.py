@@ -148,7 +148,7 @@ def test_tables_compare_measured_contenders_with_the_baseline(tmp_path: Path) ->
     tables = report.tables(results)
 
     assert "| Redis, 1 ms, 16 processes | Celery Platform | 500 | 5.00 (4.00 to 6.00) |" in tables["throughput"]
-    assert tables["settings"].splitlines()[2:] == ["| Redis, loopback, 2 processes | `redis_appendfsync: always` | 0.75 (one round) |"]
+    assert tables["settings"].splitlines()[2:] == ["| Redis, loopback, 2 processes | `redis_appendfsync: everysec` | 0.75 (one round) |"]
     assert tables["latency"] == "Not measured."
     assert "| Tasks/s on Redis, against plain Celery | 5.00 (4.00 to 6.00) |" in tables["summary"]
     assert "| 500 tasks/s | 100 tasks/s | 5.00 (4.00 to 6.00) |" in report.headline(results)

@@ -69,9 +69,9 @@ class Redis:
         """Return the bytes of memory that Celery's queue takes."""
         return int(self.client.memory_usage(self._prefix + _LISTS["celery"]) or 0)
 
-    def persist(self, contender: Contender) -> None:
+    def persist(self, appendfsync: str) -> None:
         """Start a new append-only file, and wait until it is written."""
-        self.client.config_set("appendfsync", contender.appendfsync)
+        self.client.config_set("appendfsync", appendfsync)
         self.client.config_set("appendonly", "yes")
         busy = ("aof_rewrite_in_progress", "aof_rewrite_scheduled")
         wait_for("the append-only file", lambda: not any(map(self.client.info("persistence").get, busy)), every=0.02)
@@ -191,7 +191,7 @@ class RabbitMQ:
         """Return the bytes of the node's memory, after a garbage collection."""
         return int(self._control("eval", "[erlang:garbage_collect(Process) || Process <- processes()], erlang:memory(total)."))
 
-    def persist(self, contender: Contender) -> None:
+    def persist(self, appendfsync: str) -> None:
         """Do nothing: the contender's queue and messages decide about persistence."""
 
     def multiply(self, count: int) -> None:

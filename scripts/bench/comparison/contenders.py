@@ -34,20 +34,29 @@ class Contender:
     #: Unacknowledged messages per process.
     prefetch: int = 1
     encrypted: bool = False
-    appendfsync: str = "everysec"
+    #: In place of a deployment's default.
+    appendfsync: str | None = None
 
     @property
     def acknowledges_late(self) -> bool:
         """Whether a message is acknowledged after its task has run."""
         return self.equal or self.library != "celery"
 
+    def flush_policy(self, broker: BrokerName) -> str:
+        """Return Redis' `appendfsync`. A deployment flushes each write only if a single Redis holds its tasks."""
+        return self.appendfsync or ("always" if broker == "Redis" else "everysec")
+
     def options(self, broker: BrokerName) -> dict[str, object]:
         """Return the options for the library's module in apps/."""
         if self.celery is None:
             return {"equal": self.equal, "stores_results": self.stores_results}
+        return {"celery": self.celery_settings(broker)}
+
+    def celery_settings(self, broker: BrokerName) -> dict[str, object]:
+        """Return the settings of plain Celery."""
         events = {"worker_send_task_events": self.events, "task_send_sent_event": self.events}
         quorum = _QUORUM if broker == "RabbitMQ" and self.equal else {}
-        return {"celery": {"task_default_queue": "default", **events, **quorum, **self.celery}}
+        return {"task_default_queue": "default", **events, **quorum, **(self.celery or {})}
 
 
 _EQUAL = {"task_acks_late": True, "task_reject_on_worker_lost": True, "worker_prefetch_multiplier": 1, "task_track_started": True}
@@ -78,5 +87,5 @@ CONTENDERS = {
     "platform-warning": replace(_PLATFORM, label="`log_level: WARNING`", platform={"log_level": "WARNING"}, log_level="WARNING"),
     "platform-prefetch": replace(_PLATFORM, label="`prefetch_multiplier: 4`", platform={"prefetch_multiplier": "4"}, prefetch=4),
     "platform-encrypted": replace(_PLATFORM, label="`encryption: on`", platform={"encryption": "on"}, encrypted=True),
-    "platform-fsync": replace(_PLATFORM, label="`redis_appendfsync: always`", appendfsync="always"),
+    "platform-fsync": replace(_PLATFORM, label="`redis_appendfsync: everysec`", appendfsync="everysec"),
 }

@@ -25,7 +25,7 @@ def require(contender: Contender, observed: Mapping[str, object], expected: Mapp
 def check_durability(contender: Contender, broker: BrokerName, observed: Mapping[str, object]) -> None:
     """Check the broker's view of the queue, the message and the producer."""
     if broker != "RabbitMQ":
-        require(contender, observed, {"appendonly": "yes", "appendfsync": contender.appendfsync})
+        require(contender, observed, {"appendonly": "yes", "appendfsync": contender.flush_policy(broker)})
     else:
         replicated = {"queue_type": "quorum", "confirms": True} if contender.equal else {}
         require(contender, observed, {"durable": True, "persistent": True, **replicated})

@@ -99,7 +99,7 @@ def _fill(deployment: Deployment, count: int) -> float:
             broker.multiply(count)
         used = broker.memory() - before
         for server in {broker, deployment.results}:
-            server.persist(contender)
+            server.persist(contender.flush_policy(deployment.scenario.broker))
         fairness.check_durability(contender, deployment.scenario.broker, broker.durability())
     return used / count
 
@@ -214,7 +214,7 @@ def _latency(deployment: Deployment, ports: Ports) -> dict[str, float]:
 
 def _publish(deployment: Deployment, ports: Ports) -> dict[str, float]:
     broker, count = deployment.broker, FIRST_PUBLISHES + PUBLISHES
-    broker.persist(deployment.contender)
+    broker.persist(deployment.contender.flush_policy(deployment.scenario.broker))
     before = processes.precise_cpu_seconds([broker.pid])
     with deployment.producer(ports, count) as durations:
         used = processes.precise_cpu_seconds([broker.pid]) - before
