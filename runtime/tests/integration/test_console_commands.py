@@ -121,9 +121,12 @@ def test_listing_keeps_the_order_of_the_queue(shop, monkeypatch):
         store.add(letter(id))
 
     assert [len(store.list()) for _ in range(2)] == [len(ids)] * 2
+    assert store.get("5").id == "5"
 
-    with store._held() as fetched:
-        assert [found.id for _, found in fetched] == ids
+    with store.app.connection_for_read() as connection:
+        fetched = []
+        browsing.Snapshot(store.queue(connection.channel()), fetched.append)
+        assert [store.read(message.body).id for message in fetched] == ids
         # The lock and the confirmation of removals rely on this.
         with store.app.connection_for_read() as other:
             assert other.default_channel.queue_declare("dead-letters", passive=True).consumer_count == browsing.MAX_CONSUMERS

@@ -11,7 +11,6 @@ from celery_platform._brokers.redis.backlog import RedisBacklog
 from celery_platform._brokers.redis.search import Search
 from celery_platform._brokers.redis.set_aside import SetAsideStore
 from celery_platform._brokers.redis.walking import PAGE
-from celery_platform._dead_letters.redis_store import INDEX_PAGE
 from celery_platform._operations import task_lookup
 from celery_platform.settings import Settings
 from support.shop import SHOP, shop
@@ -86,7 +85,7 @@ def test_every_command_of_a_search_reads_a_bounded_page(site, redis_url):
             assert "LIMIT" in arguments, arguments
         # The index of set-aside tasks has one member per task name.
         elif name in ("LRANGE", "ZRANGE") and "set-aside" not in arguments[0]:
-            assert 0 <= int(arguments[2]) - int(arguments[1]) < INDEX_PAGE, arguments
+            assert 0 <= int(arguments[2]) - int(arguments[1]) < 16 * PAGE, arguments
         messages += int(arguments[2]) - int(arguments[1]) + 1 if name == "LRANGE" else name == "HGET"
         if name == "EVALSHA":
             pages, messages = [*pages, messages], 0

@@ -165,30 +165,31 @@ class RabbitRevokes:
         """Return all revokes, oldest first. Wait up to `wait` seconds for other readers."""
         with self._app.connection_for_write(heartbeat=READER_HEARTBEAT) as connection:
             connection.ensure_connection(**RETRY_ONCE | {"max_retries": max(1, len(connection.alt))})
-            snapshot = self._snapshot(connection, time.monotonic() + wait)
-            lines = (line for message in snapshot.messages for line in bytes(message.body or b"").decode(errors="replace").splitlines())
+            snapshot, messages = self._snapshot(connection, time.monotonic() + wait)
+            lines = (line for message in messages for line in bytes(message.body or b"").decode(errors="replace").splitlines())
             # Of repeated revokes, the last decides when it is dropped.
             revokes = list(dict.fromkeys(reversed(list(lines))))[: layout.MAX_REVOKES][::-1]
-            if len(snapshot.messages) > MERGE_ABOVE:
-                self._merge(snapshot, revokes)
+            if len(messages) > MERGE_ABOVE:
+                self._merge(snapshot, messages, revokes)
         return revokes
 
-    def _snapshot(self, connection: Any, deadline: float) -> Snapshot:
+    def _snapshot(self, connection: Any, deadline: float) -> tuple[Snapshot, list[Any]]:
         while True:
             channel = connection.channel()
+            messages: list[Any] = []
             try:
-                return Snapshot(self.queue(channel))
+                return Snapshot(self.queue(channel), messages.append), messages
             except QueueInUse:
                 if time.monotonic() > deadline:
                     raise
             channel.close()
             time.sleep(random.uniform(0.02, 0.3))  # noqa: S311
 
-    def _merge(self, snapshot: Snapshot, revokes: Sequence[str]) -> None:
+    def _merge(self, snapshot: Snapshot, messages: list[Any], revokes: Sequence[str]) -> None:
         try:
             self.add(revokes)
-            for message in snapshot.messages:
-                message.ack()
+            for message in messages:
+                snapshot.remove(message.delivery_tag)
             snapshot.confirm_removals()
         except BROKER_ERRORS as error:
             logger.info("Cannot merge the messages of %s. The next reader will try again: %s", layout.REVOKES, error)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from itertools import chain, takewhile
@@ -15,11 +15,13 @@ from kombu.utils.encoding import bytes_to_str
 from celery_platform._brokers.redis import pages
 from celery_platform._core.constants import STAMP_HEADER
 from celery_platform._core.layout import tasks_key, times_key, wake_key
-from celery_platform._core.messages import MALFORMED_ERRORS, storable
+from celery_platform._core.messages import MALFORMED_ERRORS, search_text, storable
 from celery_platform._dead_letters.model import Original
 
 #: The last second of the year 9999, which is the maximum of a datetime.
 MAX_TIMESTAMP = 253_402_300_799
+#: Hexadecimal digits of a SHA-256 hash.
+HASH_LENGTH = 64
 
 
 @dataclass(frozen=True)
@@ -49,8 +51,18 @@ class ScheduledTasks:
 
     def __iter__(self) -> Iterator[ScheduledTask]:
         """Yield the scheduled tasks of each queue, the latest first. Held tasks have negative times, and are omitted."""
+        return self._containing(b"")
+
+    def with_ids(self, ids: Collection[str]) -> list[ScheduledTask]:
+        """Return the tasks with some IDs, earliest first. For one ID, Redis sends only the messages that mention it."""
+        # A message without an ID is shown with the hash of its body, which does not occur in it.
+        may_be_hash = any(len(id) == HASH_LENGTH for id in ids)
+        candidates = self._containing(b"" if may_be_hash else search_text(ids))
+        return sorted((task for task in candidates if task.id in ids), key=lambda task: task.time)
+
+    def _containing(self, hint: bytes) -> Iterator[ScheduledTask]:
         for queue in self.queues:
-            entries = chain.from_iterable(pages.scheduled(self.client, self.channel.global_keyprefix, queue))
+            entries = chain.from_iterable(pages.scheduled(self.client, self.channel.global_keyprefix, queue, hint))
             for tag, when, payload in takewhile(lambda entry: entry[1] >= 0, entries):
                 yield self._task(queue, tag, when, payload)
 

@@ -7,8 +7,9 @@ invalid message becomes a dead letter (see `_dead_letters`). Protocol 1 tasks ar
 
 from __future__ import annotations
 
+import json
 import struct
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any
 from uuid import UUID
 
@@ -168,3 +169,14 @@ MAX_CLOCK = 2**53
 def is_number(value: object, least: int = 0, most: int = MAX_CLOCK) -> bool:
     """Return whether a value is a number between `least` and `most`, inclusive. Booleans, infinity and NaN never qualify."""
     return isinstance(value, int | float) and not isinstance(value, bool) and least <= value <= most
+
+
+def search_text(ids: Collection[str]) -> bytes:
+    """Return a text that occurs in the JSON of every message with one of these task IDs, so that other messages need not be parsed.
+
+    It is empty for several IDs, and for an ID with characters that JSON may or may not escape.
+    """
+    if len(ids) != 1:
+        return b""
+    (id,) = ids
+    return id.encode() if json.dumps(id)[1:-1] == id and "/" not in id else b""

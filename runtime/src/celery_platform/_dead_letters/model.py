@@ -8,8 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import time
-from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
@@ -174,7 +173,7 @@ class DeadLetter:
     @property
     def key(self) -> str:
         """The storage key. Only identical messages share a key."""
-        return f"{layout.DEAD_LETTER_DIGEST.sub('', self.id)}~{self.original.digest}"
+        return f"{task_id_of(self.id)}~{self.original.digest}"
 
 
 LETTER_SCHEMA: dict[str, tuple[type, ...]] = {
@@ -212,8 +211,6 @@ def unreadable_letter(original: Original, error: Exception) -> DeadLetter:
 Letters = list[DeadLetter]
 
 
-def ids_by_key(keys: Iterable[str]) -> dict[str, str]:
-    """Return the display ID for each key: the task ID, or the whole key if several messages share that task ID."""
-    ids = {key: layout.DEAD_LETTER_DIGEST.sub("", key) for key in keys}
-    messages = Counter(ids.values())
-    return {key: id if messages[id] == 1 else key for key, id in ids.items()}
+def task_id_of(key: str) -> str:
+    """Return the task ID in a dead letter's key or display ID."""
+    return layout.DEAD_LETTER_DIGEST.sub("", key)

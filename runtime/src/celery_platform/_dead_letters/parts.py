@@ -6,15 +6,12 @@ The document is compressed first, so one part is usually enough. The limit is no
 from __future__ import annotations
 
 import zlib
-from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 from uuid import uuid4
 
 from celery_platform._brokers.errors import is_too_large
+from celery_platform._dead_letters.model import Original
 from celery_platform._serialization.compression import decompress
-
-if TYPE_CHECKING:
-    from kombu.message import Message
 
 CONTENT_TYPE = "application/x-celery-platform-dead-letter"
 #: Headers of a part: the ID that all parts of a document share, the part's index, and the number of parts.
@@ -50,20 +47,12 @@ def publish_parts(document: str, publish: Callable[..., None]) -> None:
             return
 
 
-def is_part(message: Message) -> bool:
+def is_part(message: Original) -> bool:
     """Return whether a message is a part, and not a task that RabbitMQ itself has dead-lettered."""
     return bool(message.content_type == CONTENT_TYPE and "x-death" not in message.headers)
 
 
-def grouped(messages: Iterable[Message]) -> list[list[Message]]:
-    """Return the messages of each dead letter, in the order of their first messages."""
-    groups: dict[str | int, list[Message]] = {}
-    for number, message in enumerate(messages):
-        groups.setdefault(str(message.headers.get(DOCUMENT)) if is_part(message) else number, []).append(message)
-    return list(groups.values())
-
-
-def joined(parts: list[Message]) -> bytes:
+def joined(parts: list[Original]) -> bytes:
     """Join the parts into the document. A part that was published twice counts once.
 
     Raises:

@@ -6,11 +6,11 @@ import logging
 import math
 import random
 import time
-from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from amqp.exceptions import AccessRefused, NotFound
 from celery import Celery
@@ -19,33 +19,20 @@ from kombu.entity import Exchange, Queue
 from celery_platform._brokers import writes
 from celery_platform._brokers.errors import OutcomeUnknown, is_permanent, is_too_large
 from celery_platform._brokers.publishing import pooled_producer
-from celery_platform._brokers.rabbitmq.browsing import QueueInUse, Snapshot
+from celery_platform._brokers.rabbitmq.browsing import QueueInUse
 from celery_platform._brokers.rabbitmq.encoding import amqp_properties, amqp_value
 from celery_platform._brokers.rabbitmq.window import Item, Result, Window
 from celery_platform._compat.delayed_delivery import MAX_LEVEL, calculate_routing_key, level_name
 from celery_platform._compat.queue_counts import declare_passively
 from celery_platform._core.constants import RETRY_ONCE
 from celery_platform._core.layout import EXPECTED_LETTERS
-from celery_platform._core.messages import storable
-from celery_platform._core.outcomes import EXPECTED, REJECTED, WORKER_LOST
+from celery_platform._core.outcomes import EXPECTED
 from celery_platform._dead_letters import parts
-from celery_platform._dead_letters.model import (
-    EXPIRED,
-    NAME,
-    RUNS_HEADER,
-    SINCE_HEADER,
-    UNREADABLE_ERRORS,
-    DeadLetter,
-    Letters,
-    Original,
-    ids_by_key,
-    unreadable_letter,
-)
+from celery_platform._dead_letters.index import LetterIndex
+from celery_platform._dead_letters.model import NAME, SINCE_HEADER, DeadLetter, Letters, Original
+from celery_platform._dead_letters.rabbitmq_reading import Reading, letter_of
 from celery_platform._dead_letters.store import DocumentStore
 from celery_platform.settings import Settings
-
-if TYPE_CHECKING:
-    from kombu.message import Message
 
 logger = logging.getLogger("celery_platform.dead_letters")
 
@@ -57,12 +44,9 @@ READ_TIMEOUT = 30
 MAX_DELAY = 2 ** (MAX_LEVEL + 1) - 1
 #: Each listing of the queue counts as a delivery, and by default RabbitMQ 4 drops a message at the 20th delivery.
 DELIVERY_LIMIT = 1_000_000
-#: The dead letter reason for each of RabbitMQ's reasons (rabbitmq.com/docs/dlx).
-BROKER_REASONS = {"delivery_limit": WORKER_LOST, "rejected": REJECTED, "expired": EXPIRED}
 #: Maximum number of messages that one call of `trim` deletes. Each waits for a disk write.
 MAX_TRIMMED = 100
 REMOVAL = "Dead letters may have been removed from the list"
-Held = list[tuple[list[Any], DeadLetter]]
 
 
 def _queue(name: str) -> Queue:
@@ -94,7 +78,7 @@ class RabbitStore(DocumentStore):
     def __init__(self, app: Celery, expire: int = Settings.dead_letters_expire, most: int | None = None) -> None:
         super().__init__(app)
         self.expire, self.most, self._window = expire, most, Window(app)
-        self._reading: tuple[Sequence[Snapshot], Held] | None = None
+        self._reading: Reading | None = None
 
     def publish(self, body: str | bytes, **options: Any) -> None:
         """Publish a persistent message with kombu's options, and wait for its confirmation, except within `windowed`."""
@@ -160,139 +144,97 @@ class RabbitStore(DocumentStore):
                     message.requeue()
                     return
                 message.ack()
-                yield self._letter([message]).id
+                yield letter_of(self, [Original.of(message, "?")]).id
                 if left == most:
                     return
 
     @contextmanager
-    def _read(self) -> Iterator[tuple[Sequence[Snapshot], Held]]:
+    def _read(self, ids: Collection[str] | None) -> Iterator[Reading]:
         # An alarm may have blocked a pooled connection.
         with self.app.connection_for_write(heartbeat=0) as connection:
             connection.ensure_connection(**RETRY_ONCE | {"max_retries": max(1, len(connection.alt))})
-            snapshots = self._wait_for_snapshots(connection)
-            groups = parts.grouped(message for snapshot in snapshots for message in snapshot.messages)
-            letters = list(map(self._letter, groups))
-            keys = [letter.key for letter in letters]
-            ids = ids_by_key(keys)
-            held = [(group, replace(letter, id=ids[key])) for group, letter, key in zip(groups, letters, keys, strict=True)]
-            # Returned messages do not always keep their order.
-            yield snapshots, sorted(held, key=lambda item: item[1].failed)
+            deadline = time.monotonic() + READ_TIMEOUT
+            while True:
+                # An error closes its channel, which would return the first queue's messages.
+                channel, other = connection.channel(), connection.channel()
+                with LetterIndex[DeadLetter](ids) as index:
+                    reading = Reading(self, index)
+                    try:
+                        reading.read(self.queue(channel))
+                        self._read_expected(reading, other)
+                    except QueueInUse:
+                        if time.monotonic() > deadline:
+                            raise
+                    else:
+                        yield reading
+                        return
+                channel.close()
+                other.close()
+                time.sleep(random.uniform(0.02, 0.3))  # noqa: S311
 
-    @contextmanager
-    def _held(self) -> Iterator[Held]:
-        """Fetch all messages, oldest first. Unacknowledged messages return to the queue when the block ends or the process dies.
-
-        Raises:
-            QueueInUse: if another client holds some of them for READ_TIMEOUT seconds.
-            OutcomeUnknown: if RabbitMQ does not confirm the block's acknowledgements.
-        """
-        with nullcontext(self._reading) if self._reading else self._read() as (snapshots, held):
-            interrupted = ""
-            try:
-                yield held
-            except OutcomeUnknown as error:
-                interrupted = f"{error}. "
-                raise
-            finally:
-                with writes.unknown_if_interrupted(interrupted + REMOVAL):
-                    for snapshot in snapshots:
-                        snapshot.confirm_removals()
-
-    def _wait_for_snapshots(self, connection: Any) -> Sequence[Snapshot]:
-        deadline = time.monotonic() + READ_TIMEOUT
-        while True:
-            # An error closes its channel, which would return the first queue's messages.
-            channel, other = connection.channel(), connection.channel()
-            try:
-                return [Snapshot(self.queue(channel)), *self._expected_snapshot(other)]
-            except QueueInUse:
-                if time.monotonic() > deadline:
-                    raise
-            channel.close()
-            other.close()
-            time.sleep(random.uniform(0.02, 0.3))  # noqa: S311
-
-    def _expected_snapshot(self, channel: Any) -> Iterator[Snapshot]:
+    def _read_expected(self, reading: Reading, channel: Any) -> None:
         try:
-            yield Snapshot(self._expected(channel))
+            reading.read(self._expected(channel))
         except (AccessRefused, NotFound) as error:
             # RabbitMQ also answers 404 for a queue that is down.
             if isinstance(error, NotFound) and "no queue" not in str(error):
                 raise
 
-    def _letter(self, messages: list[Message]) -> DeadLetter:
-        """Return the dead letter for a document, the parts of a document, or a message that RabbitMQ dead-lettered."""
-        message = messages[0]
-        try:
-            if parts.is_part(message):
-                return self.read(parts.joined(messages))
-            history = message.headers.get("x-death")
-            return self._from_x_death(message, history) if history else self.read(message.body)
-        except UNREADABLE_ERRORS as error:
-            return unreadable_letter(Original.of(message, "?"), error)
+    @contextmanager
+    def _held(self, ids: Collection[str] | None) -> Iterator[Reading]:
+        """Take all messages, and index those with some IDs. Unacknowledged messages return when the block ends or the process dies.
 
-    def _from_x_death(self, message: Message, history: list[dict[str, Any]]) -> DeadLetter:
-        # The latest entry comes first. Older entries describe delays, each of which RabbitMQ records as a dead-lettering.
-        entry = history[0]
-        original = replace(Original.of(message, entry["queue"]), exchange=entry["exchange"], routing_key=entry["routing-keys"][0])
-        when = entry["time"].timestamp()
-        return DeadLetter(
-            id=storable(original.id),
-            task=storable(original.task),
-            reason=BROKER_REASONS.get(entry["reason"], entry["reason"]),
-            original=original,
-            exception="RabbitMQ",
-            message=entry["reason"],
-            traceback=None,
-            runs=original.headers.get(RUNS_HEADER, 0),
-            retries=original.retries,
-            received=when,
-            failed=when,
-            hostname="",
-        )
+        Raises:
+            QueueInUse: if another client holds some of them for READ_TIMEOUT seconds.
+            OutcomeUnknown: if RabbitMQ does not confirm the block's acknowledgements.
+        """
+        with nullcontext(self._reading) if self._reading else self._read(ids) as reading:
+            interrupted = ""
+            try:
+                yield reading
+            except OutcomeUnknown as error:
+                interrupted = f"{error}. "
+                raise
+            finally:
+                with writes.unknown_if_interrupted(interrupted + REMOVAL):
+                    reading.confirm_removals()
 
     def list(self) -> Letters:
-        """See Store. Other readers wait during the call."""
-        with self._held() as held:
-            latest = {letter.id: letter for _, letter in held}
-        return sorted(latest.values(), key=lambda letter: letter.failed)
-
-    def each(self, ids: Container[str] | None = None) -> Iterator[DeadLetter]:
         """See Store."""
-        return (letter for letter in self.list() if ids is None or letter.id in ids)
+        return [*self.each()]
+
+    def each(self, ids: Collection[str] | None = None) -> Iterator[DeadLetter]:
+        """See Store. Other readers wait until the iterator is exhausted or closed."""
+        with self._held(ids) as reading:
+            for entry in reading.index.entries(ids):
+                yield replace(entry.value, id=entry.id)
 
     def get(self, id: str) -> DeadLetter | None:
         """See Store."""
-        return next(self.each({id}), None)
+        return next(iter([*self.each({id})]), None)
 
     def remove(self, ids: Iterable[str], progress: Callable[[int], object] = lambda _: None) -> int:
         """See Store."""
-        wanted, removed = set(ids), set()
-        with self._held() as held, writes.unknown_if_interrupted(REMOVAL):
-            for messages, letter in held:
-                if letter.id in wanted:
-                    for message in messages:
-                        message.ack()
-                    progress(letter.id not in removed)
-                    removed.add(letter.id)
-        return len(removed)
+        wanted, removed = set(ids), 0
+        with self._held(wanted) as reading, writes.unknown_if_interrupted(REMOVAL):
+            for entry in reading.index.entries(wanted):
+                reading.remove(entry.key)
+                progress(1)
+                removed += 1
+        return removed
 
     def replay(self, ids: Iterable[str], progress: Callable[[int], object] = lambda _: None) -> int:
         """See Store. Between the publish and the acknowledgement, a message is in both queues."""
-        wanted, replayed = set(ids), set[str]()
-        with writes.noting_progress(lambda: len(replayed), "replayed"), self._held() as held:
-            copies: dict[str, Held] = {}
-            for messages, letter in held:
-                if letter.id in wanted and self._replayable(letter):
-                    copies.setdefault(letter.id, []).append((messages, letter))
-            for letter, is_sent in windowed(self, (same[-1][1] for same in copies.values()), self._replay):
+        wanted, replayed = set(ids), 0
+        with writes.noting_progress(lambda: replayed, "replayed"), self._held(wanted) as reading:
+            entries = (entry for entry in reading.index.entries(wanted) if self._replayable(replace(entry.value, id=entry.id)))
+            for entry, is_sent in windowed(self, entries, lambda one: self._replay(one.value)):
                 if is_sent:
                     progress(1)
-                    replayed.add(letter.id)
+                    replayed += 1
                     with writes.unknown_if_interrupted(REMOVAL):
-                        for message in (message for messages, _ in copies[letter.id] for message in messages):
-                            message.ack()
-        return len(replayed)
+                        reading.remove(entry.key)
+        return replayed
 
     def _replay(self, letter: DeadLetter) -> bool:
         fresh = letter.original.fresh()
@@ -335,13 +277,13 @@ def windowed(store: object, items: Iterable[Item], write: Callable[[Item], Resul
 
 
 @contextmanager
-def one_reading(store: object) -> Iterator[None]:
-    """Let a listing and one change after it share a reading of RabbitMQ's queues. Other readers wait until the block ends."""
+def one_reading(store: object, ids: Collection[str] | None) -> Iterator[None]:
+    """Let a listing and one change of some IDs, or of any, share a reading of RabbitMQ's queues. Other readers wait until the end."""
     if not isinstance(store, RabbitStore):
         yield
         return
     try:
-        with store._read() as store._reading:
+        with store._read(ids) as store._reading:
             yield
     finally:
         store._reading = None

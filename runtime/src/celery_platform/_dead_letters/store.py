@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Container, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from typing import Protocol
@@ -36,7 +36,7 @@ MAX_PARKED_ERROR_LENGTH = 2000
 
 
 class Store(Protocol):
-    """A store of dead letters. Methods take the IDs that `list` returns (see `ids_by_key`).
+    """A store of dead letters. Methods take the IDs that `each` yields (see index.py).
 
     Every method raises the errors of kombu and its drivers if the broker is unavailable. `remove` and `replay` raise `OutcomeUnknown`
     if the broker did not confirm a change. They call `progress` with the number of dead letters in each step.
@@ -65,10 +65,10 @@ class Store(Protocol):
         """Return the dead letter of a parked message. Raise one of UNREADABLE_ERRORS if its header is damaged."""
 
     def list(self) -> Letters:
-        """Return all dead letters without duplicates, oldest first."""
+        """Return all that `each` yields, in memory."""
 
-    def each(self, ids: Container[str] | None = None) -> Iterator[DeadLetter]:
-        """Yield the dead letters with some IDs, or all, as `list` returns them. On Redis, only a page of them is in memory."""
+    def each(self, ids: Collection[str] | None = None) -> Iterator[DeadLetter]:
+        """Yield the dead letters with some IDs, or all, without duplicates and oldest first. Memory does not grow with their number."""
 
     def get(self, id: str) -> DeadLetter | None:
         """Return a dead letter, or None if the ID is unknown."""

@@ -15,6 +15,7 @@ from celery_platform._brokers.rabbitmq.browsing import Snapshot
 from celery_platform._brokers.redis.message import bounded_name
 from celery_platform._brokers.redis.set_aside import Group
 from celery_platform._core import layout
+from celery_platform._core.spool import Spool
 from celery_platform._dead_letters.model import Original
 from celery_platform._dead_letters.rabbitmq_store import DELIVERY_LIMIT, RabbitStore, windowed
 
@@ -29,11 +30,11 @@ QUEUE = Queue(
 
 
 class SetAsideTask(NamedTuple):
-    """A set-aside task, and the delivery that holds it."""
+    """A set-aside task, and the tag of the delivery that holds it."""
 
     original: Original
     since: float
-    message: Any
+    tag: int
 
     @property
     def group(self) -> Group:
@@ -53,36 +54,58 @@ def add(store: RabbitStore, original: Original, now: float) -> None:
 
 def _task(message: Any) -> SetAsideTask:
     queue, _, since = str((message.headers or {}).get(ORIGIN_HEADER, "?")).partition(" ")
-    return SetAsideTask(Original.of(message, queue).without(ORIGIN_HEADER), int(since) if since.isdecimal() else 0, message)
+    return SetAsideTask(Original.of(message, queue).without(ORIGIN_HEADER), int(since) if since.isdecimal() else 0, message.delivery_tag)
+
+
+class SetAsideTasks:
+    """The selected tasks of a reading, in the order of their queue."""
+
+    def __init__(self, tasks: Spool[SetAsideTask], remove: Callable[[int], None]) -> None:
+        self._tasks, self._remove = tasks, remove
+
+    def __iter__(self) -> Iterator[SetAsideTask]:
+        return iter(self._tasks)
+
+    def __len__(self) -> int:
+        return len(self._tasks)
+
+    def delete(self) -> None:
+        """Remove the tasks."""
+        for task in self:
+            self._remove(task.tag)
+
+    def take(self, store: object, write: Callable[[Original], object]) -> Iterator[SetAsideTask]:
+        """Pass each task to a function that writes to `store`, and yield it once it is removed. An interruption may duplicate tasks."""
+        for task, _ in windowed(store, self, lambda one: write(one.original)):
+            self._remove(task.tag)
+            yield task
 
 
 @contextmanager
-def reading(store: RabbitStore) -> Iterator[list[SetAsideTask]]:
-    """Yield all set-aside tasks. Those whose message the block acknowledges are removed.
+def reading(store: RabbitStore, selects: Callable[[SetAsideTask], bool] = lambda _: True) -> Iterator[SetAsideTasks]:
+    """Yield the selected set-aside tasks. Those that the block does not remove return to the queue.
 
     Raises:
         QueueInUse: if another command is reading them.
         OutcomeUnknown: if RabbitMQ does not confirm the removals.
     """
-    with store.app.connection_for_write(heartbeat=0) as connection:
+    with store.app.connection_for_write(heartbeat=0) as connection, Spool[SetAsideTask]() as tasks:
         connection.ensure_connection(max_retries=max(1, len(connection.alt)))
+
+        def receive(message: Any) -> None:
+            if selects(task := _task(message)):
+                tasks.add(task)
+
         try:
-            snapshot = Snapshot(QUEUE(connection.channel()))
+            snapshot = Snapshot(QUEUE(connection.channel()), receive)
         except (AccessRefused, NotFound) as error:
             # A broker that others run may lack the queue. RabbitMQ also answers 404 for a queue that is down.
             if isinstance(error, NotFound) and "no queue" not in str(error):
                 raise
-            yield []
+            yield SetAsideTasks(tasks, lambda _: None)
             return
         try:
-            yield list(map(_task, snapshot.messages))
+            yield SetAsideTasks(tasks, snapshot.remove)
         finally:
             with writes.unknown_if_interrupted("Set-aside tasks may have been removed"):
                 snapshot.confirm_removals()
-
-
-def take(store: object, tasks: list[SetAsideTask], write: Callable[[Original], object]) -> Iterator[SetAsideTask]:
-    """Pass each task to a function that writes to `store`, and yield the task once it is removed. An interruption may duplicate tasks."""
-    for task, _ in windowed(store, tasks, lambda one: write(one.original)):
-        task.message.ack()
-        yield task

@@ -12,6 +12,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import chain
 from typing import Any
 
 import amqp
@@ -23,8 +24,8 @@ from celery_platform._control.revoke_stores import is_missing, revoke_store
 from celery_platform._control.revokes import READ_WAIT
 from celery_platform._control.scheduled_tasks import ScheduledTasks
 from celery_platform._core import recovery_rules as rules
-from celery_platform._core.layout import DEAD_LETTER_DIGEST
-from celery_platform._dead_letters.model import UNREADABLE_ERRORS, DeadLetter, Original
+from celery_platform._core.spool import SpooledSet
+from celery_platform._dead_letters.model import UNREADABLE_ERRORS, DeadLetter, Original, task_id_of
 from celery_platform._dead_letters.rabbitmq_store import RabbitStore, windowed
 from celery_platform._dead_letters.store import DocumentStore, Store
 from celery_platform._operations import backlog, rabbitmq_set_aside, transfer
@@ -90,8 +91,6 @@ class Restore:
         self._revokes = {*_stored_revokes(app, settings), *map(json.dumps, request.revoked)}
         self._new_revokes: list[str] = []
         self._purged = set(request.purged)
-        self._letters = {letter.key for letter in store.each()}
-        self._tasks = {*request.present, *self._waiting_ids(), *(DEAD_LETTER_DIGEST.sub("", key) for key in self._letters)}
 
     def _waiting_ids(self) -> Iterator[str]:
         if isinstance(self._store, RabbitStore):
@@ -105,7 +104,12 @@ class Restore:
 
     def run(self, lines: Iterable[str]) -> None:
         """Add what the broker lacks. The revokes must precede the tasks."""
-        with backlog.adding(self._store, self._settings) as set_aside:
+        with SpooledSet() as self._letters, SpooledSet() as self._tasks, backlog.adding(self._store, self._settings) as set_aside:
+            for letter in self._store.each():
+                self._letters.add(letter.key)
+                self._tasks.add(task_id_of(letter.id))
+            for id in chain(self._request.present, self._waiting_ids()):
+                self._tasks.add(id)
             steps = filter(None, (self._step(json.loads(text), set_aside) for text in lines))
             if self._request.dry_run:
                 self.added.update(kind for kind, _ in steps)
@@ -142,17 +146,16 @@ class Restore:
         if letter.key in self._letters:
             self.skipped[rules.PRESENT] += 1
             return False
-        if not self._purged.isdisjoint((rules.ALL, letter.id)):
+        if not self._purged.isdisjoint((rules.ALL, task_id_of(letter.id), letter.key)):
             self.skipped[rules.PURGED] += 1
             return False
         return True
 
     def _wants_task(self, original: Original) -> bool:
         # A countdown that moved to the next delay queue during the backup was saved twice.
-        if original.id in self._tasks:
+        if not self._tasks.add(original.id):
             self.skipped[rules.PRESENT] += 1
             return False
-        self._tasks.add(original.id)
         if rules.is_revoked(original.headers, self._revokes):
             self.skipped[rules.REVOKED] += 1
             return False

@@ -64,7 +64,7 @@ def revoke(app: Celery, task: Fields, terminate: bool) -> str:
     if task["state"] == search.SCHEDULED:
         with app.pool.acquire(block=True) as connection, connection.default_channel.conn_or_acquire() as client:
             tasks = ScheduledTasks(connection.default_channel, client, [task["queue"]])
-            done = cancel(app, tasks, [found for found in tasks if found.id == id])
+            done = cancel(app, tasks, tasks.with_ids([id]))
         if done.refusal:
             raise NotRevoked(done.refusal)
         if done.total:

@@ -118,7 +118,7 @@ def transfer(url: str, password: str, app: Celery, store: Store, settings: Setti
                 moved[place] += 1
                 message.ack()
     copied = []
-    for letter, refusal in windowed(store, source_store.list(), partial(_copy_letter, store)):
+    for letter, refusal in windowed(store, source_store.each(), partial(_copy_letter, store)):
         if refusal:
             refused.append(refusal)
         else:
@@ -128,7 +128,7 @@ def transfer(url: str, password: str, app: Celery, store: Store, settings: Setti
     problems = [f"{len(refused)} messages remain in the source broker, because {'; '.join(refused[:20])}"] if refused else []
     if isinstance(source_store, RabbitStore):
         with rabbitmq_set_aside.reading(source_store) as tasks, backlog.adding(store, settings) as add:
-            moved.update("set-aside" for _ in rabbitmq_set_aside.take(store, tasks, add))
+            moved.update("set-aside" for _ in tasks.take(store, add))
     if set_aside := backlog.set_aside_tasks(source_settings).total():
         if settings.uses_redis_broker:
             with backlog.open_store(source_settings) as old, backlog.open_store(settings) as new:

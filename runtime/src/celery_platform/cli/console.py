@@ -11,7 +11,7 @@ import time
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from itertools import zip_longest
+from itertools import chain, zip_longest
 from typing import Any
 
 import click
@@ -22,6 +22,7 @@ from celery_platform._brokers import writes
 from celery_platform._brokers.errors import BROKER_ERRORS, OutcomeUnknown
 from celery_platform._brokers.rabbitmq.alarms import no_wait
 from celery_platform._core.masking import Mask, masked, masker
+from celery_platform._core.spool import Spool
 from celery_platform._core.text import TASKS_LINE, one_line, printable
 from celery_platform._dead_letters.model import Original
 from celery_platform._dead_letters.selection import store_for
@@ -123,20 +124,42 @@ def read_password(prompt: str) -> str:
 
 def print_table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
     """Print a table that fits the terminal. If stdout is not a terminal, print one tab-separated line for each row."""
-    table = [[printable(cell) for cell in row] for row in rows]
+    table = chain([list(columns)], ([printable(cell) for cell in row] for row in rows))
     if not sys.stdout.isatty():
-        for row in (columns, *table):
+        for row in table:
             click.echo("\t".join(cell.replace("\n", " ") for cell in row))
         return
-    table.insert(0, list(columns))
-    widths = [max(map(len, column)) for column in zip(*table, strict=True)]
-    # Shrink the widest column until the table fits.
-    while sum(widths) + 2 * len(widths) > max(shutil.get_terminal_size().columns, 12 * len(widths)):
-        widths[widths.index(max(widths))] -= 1
-    for row in table:
-        cells = [_wrap_cell(cell, width) for cell, width in zip(row, widths, strict=True)]
-        for line in zip_longest(*cells, fillvalue=""):
-            click.echo("  ".join(part.ljust(width) for part, width in zip(line, widths, strict=True)).rstrip())
+    widths = [0] * len(columns)
+    with Spool[list[str]]() as measured:
+        for row in table:
+            measured.add(row)
+            widths = [max(width, len(cell)) for width, cell in zip(widths, row, strict=True)]
+        # Shrink the widest column until the table fits.
+        while sum(widths) + 2 * len(widths) > max(shutil.get_terminal_size().columns, 12 * len(widths)):
+            widths[widths.index(max(widths))] -= 1
+        for row in measured:
+            cells = [_wrap_cell(cell, width) for cell, width in zip(row, widths, strict=True)]
+            for line in zip_longest(*cells, fillvalue=""):
+                click.echo("  ".join(part.ljust(width) for part, width in zip(line, widths, strict=True)).rstrip())
+
+
+class StreamedList(list[Any]):
+    """Stands for a list in the argument of `print_json`, and reads its items only while they are printed."""
+
+    def __init__(self, items: Iterable[Any], length: int) -> None:
+        self._items, self._length = items, length
+
+    def __iter__(self) -> Iterator[Any]:
+        return iter(self._items)
+
+    def __len__(self) -> int:
+        return self._length
+
+
+def print_json(document: object, indent: int | None = None) -> None:
+    """Print a JSON document piece by piece."""
+    sys.stdout.writelines(json.JSONEncoder(indent=indent).iterencode(document))
+    click.echo()
 
 
 def _wrap_cell(text: str, width: int) -> list[str]:

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import math
 import time
+from collections.abc import Callable
 from typing import Any
 
 from kombu.entity import Queue
@@ -33,15 +34,16 @@ class QueueInUse(OperationalError, PlatformError):
 
 
 class Snapshot:
-    """All messages of a queue that is bound to a channel of its own.
+    """Holds all messages of a queue that is bound to a channel of its own. Each is passed to `receive`, and is not kept in memory.
 
     Raises:
         QueueInUse: if another client holds any of them. Close the channel before the next attempt.
     """
 
-    def __init__(self, queue: Queue) -> None:
-        self._queue = queue
-        self.messages: list[Any] = []
+    def __init__(self, queue: Queue, receive: Callable[[Any], object]) -> None:
+        self._queue, self._receive = queue, receive
+        #: Whether each message was removed. Delivery tags are consecutive.
+        self._removed, self._first_tag = bytearray(), 0
         self._channel: Any = queue.channel
         queue.declare()
         expected, readers = self._counts()
@@ -57,15 +59,25 @@ class Snapshot:
     def _consume(self, number: int, total: int) -> bool:
         """Take a batch, until there are `total` messages. Return False if another client has interfered."""
         channel, tag = self._channel, f"snapshot-{number:03}"
-        channel.basic_qos(0, total - len(self.messages), False)
-        channel.basic_consume(self._queue.name, tag, callback=lambda raw: self.messages.append(channel.message_to_python(raw)))
+        channel.basic_qos(0, total - len(self._removed), False)
+        channel.basic_consume(self._queue.name, tag, callback=self._on_delivery)
         try:
-            while len(self.messages) < total:
+            while len(self._removed) < total:
                 channel.connection.drain_events(timeout=DELIVERY_TIMEOUT)
         except TimeoutError:
             return False
         channel.basic_cancel(tag)
         return self._counts()[1] <= number
+
+    def _on_delivery(self, raw: Any) -> None:
+        self._first_tag = self._first_tag or raw.delivery_tag
+        self._removed.append(False)
+        self._receive(self._channel.message_to_python(raw))
+
+    def remove(self, tag: int) -> None:
+        """Acknowledge the message with a delivery tag."""
+        self._channel.basic_ack(tag)
+        self._removed[tag - self._first_tag] = True
 
     def confirm_removals(self) -> None:
         """Wait until RabbitMQ has removed the acknowledged messages. No message may be acknowledged afterwards.
@@ -77,10 +89,10 @@ class Snapshot:
             TimeoutError: if it has not within SETTLE_TIMEOUT.
         """
         # Earlier batches are requeued too, so that they stay in front.
-        settled = max((index // self._size + 1 for index, message in enumerate(self.messages) if message.acknowledged), default=0)
-        for message in self.messages[: settled * self._size]:
-            if not message.acknowledged:
-                self._channel.basic_reject(message.delivery_tag, requeue=True)
+        settled = self._removed.rfind(True) // self._size + 1
+        for tag, is_removed in enumerate(self._removed[: settled * self._size], self._first_tag):
+            if not is_removed:
+                self._channel.basic_reject(tag, requeue=True)
         deadline = time.monotonic() + SETTLE_TIMEOUT
         while settled and not self._has_consumers(self._batches - settled):
             if time.monotonic() > deadline:

@@ -16,7 +16,7 @@ from celery_platform._brokers.redis import pages
 from celery_platform._brokers.redis.set_aside import SetAsideStore
 from celery_platform._brokers.redis.walking import PAGE, ListWalk
 from celery_platform._core.layout import PRIORITIES, list_key
-from celery_platform._core.messages import MALFORMED_ERRORS
+from celery_platform._core.messages import MALFORMED_ERRORS, search_text
 
 QUEUED, SCHEDULED, HELD, SET_ASIDE, RESERVED = "queued", "scheduled", "held", "set-aside", "reserved"
 #: Unacknowledged messages that one round trip reads.
@@ -41,8 +41,7 @@ class Search:
 
     def __init__(self, store: SetAsideStore, id: str) -> None:
         self._store, self._client, self._prefix, self._id = store, store.client, store.prefix, id
-        # Parsing every message would take most of the time. JSON may or may not escape other characters.
-        self._hint = id.encode() if json.dumps(id)[1:-1] == id and "/" not in id else b""
+        self._hint = search_text([id])
 
     def waiting(self, queues: Sequence[str]) -> Found | None:
         """Return the task if it is queued, scheduled, held or set aside. The order follows the ways in which tasks move."""
@@ -52,7 +51,7 @@ class Search:
         for queue in queues:
             for priority in PRIORITIES:
                 yield from self._in_list(QUEUED, queue, self._prefix + list_key(queue, priority))
-            for page in pages.scheduled(self._client, self._prefix, queue):
+            for page in pages.scheduled(self._client, self._prefix, queue, self._hint):
                 for _, due, message in page:
                     for found in self._among(HELD if due < 0 else SCHEDULED, queue, [message]):
                         yield found._replace(due=due if found.state == SCHEDULED else None)

@@ -13,6 +13,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from celery_platform._brokers.redis.lua import Script
+from celery_platform._brokers.redis.walking import ListWalk
 from celery_platform._core.layout import SET_ASIDE_INDEX, list_key, set_aside_key, set_aside_member, set_aside_queue, wake_key
 from celery_platform._core.messages import MALFORMED_ERRORS
 
@@ -87,9 +88,9 @@ class SetAsideStore:
 
     def task_ids(self) -> Iterator[str]:
         """Yield the IDs of the tasks that have one."""
-        for group, size, _ in self.groups():
-            for start in range(0, size, BATCH):
-                for message in self.client.lrange(self.key(group), start, start + BATCH - 1):
+        for stored in self.groups():
+            for step in ListWalk(self.client, self.key(stored.group)):
+                for message in step.messages:
                     with suppress(*MALFORMED_ERRORS):
                         yield json.loads(message)["headers"]["id"]
 

@@ -10,6 +10,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, nullcontext
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
 
@@ -21,15 +22,18 @@ from celery_platform._brokers.redis.message import UNKNOWN_NAME
 from celery_platform._core.masking import Mask, masker
 from celery_platform._core.messages import MAX_NAME_LENGTH, shortened
 from celery_platform._core.outcomes import RESULT_NOT_STORED
+from celery_platform._core.spool import Spool
 from celery_platform._core.text import printable
 from celery_platform._dead_letters.model import REASONS, DeadLetter
 from celery_platform._dead_letters.rabbitmq_store import one_reading
 from celery_platform._dead_letters.store import Store
 from celery_platform.cli.console import (
     Progress,
+    StreamedList,
     confirm,
     format_cell,
     open_deployment,
+    print_json,
     print_table,
     read_arguments,
     read_settings,
@@ -41,6 +45,17 @@ from celery_platform.cli.console import (
 UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86400}
 #: The characters of each error in `groups`, and the number of groups that come with a traceback.
 ERROR_LENGTH, MAX_TRACEBACKS = 300, 100
+
+
+@dataclass
+class _Group:
+    """The dead letters with one task name, exception and reason. Times are Unix times, and the traceback is the latest."""
+
+    number: int
+    first: float
+    last: float = 0
+    count: int = 0
+    traceback: str | None = None
 
 
 @click.group("dead-letters")
@@ -121,14 +136,16 @@ def _filtered(
 def list_(arguments: bool, as_json: bool, **filters: Any) -> None:
     """List dead letters, oldest first."""
     mask = masker(read_settings())
-    with open_deployment() as (app, store):
-        rows = [_describe(letter, app if arguments else None, mask) for letter in _filtered(store.each(), **filters)]
-    if as_json:
-        click.echo(json.dumps(rows, indent=2))
-        return
     columns = ["id", "task", "queue", "reason", "failed", "runs", "retries", "error"] + (["args", "kwargs"] if arguments else [])
-    print_table([column.capitalize() for column in columns], [[format_cell(row[column]) for column in columns] for row in rows])
-    click.echo(f"{len(rows)} dead letters")
+    # Printing comes last, so that a slow reader of the output does not hold the dead letters, and an error leaves no partial list.
+    with Spool[dict[str, Any]]() as rows:
+        with open_deployment() as (app, store):
+            rows.extend(_describe(letter, app if arguments else None, mask) for letter in _filtered(store.each(), **filters))
+        if as_json:
+            print_json(StreamedList(rows, len(rows)), indent=2)
+            return
+        print_table([column.capitalize() for column in columns], ([format_cell(row[column]) for column in columns] for row in rows))
+        click.echo(f"{len(rows)} dead letters")
 
 
 @dead_letters.command()
@@ -138,21 +155,25 @@ def groups(as_json: bool, **filters: Any) -> None:
     """Count dead letters by task, exception and reason. The group with the latest failure comes first."""
     settings = read_settings()
     mask = masker(settings)
-    grouped: dict[tuple[str, str, str], tuple[str | None, list[dict[str, str]]]] = {}
-    with open_deployment() as (app, store):
-        # A later count from `backlog totals` shows whether this listing is still current.
-        with closing(stats.poller_for(app, settings, verify=True)) as poller:
-            stored = poller.poll().dead_letters
-        for letter in _filtered(store.each(), **filters):
-            key = letter.task, letter.exception, letter.reason
-            # Inserting the group again keeps the groups in the order of their latest failures.
-            _, members = grouped.pop(key, (None, []))
-            members.append(_describe_member(letter, mask))
-            grouped[key] = letter.traceback, members
-    rows = [_describe_group(key, *grouped[key], mask, index < MAX_TRACEBACKS) for index, key in enumerate(reversed(grouped))]
-    if as_json:
-        click.echo(json.dumps({"groups": rows, "stored": stored}))
-        return
+    grouped: dict[tuple[str, str, str], _Group] = {}
+    with Spool[dict[str, str]]() as members:
+        with open_deployment() as (app, store):
+            # A later count from `backlog totals` shows whether this listing is still current.
+            with closing(stats.poller_for(app, settings, verify=True)) as poller:
+                stored = poller.poll().dead_letters
+            for letter in _filtered(store.each(), **filters):
+                key = letter.task, letter.exception, letter.reason
+                # Inserting the group again keeps the groups in the order of their latest failures.
+                group = grouped.pop(key, _Group(len(grouped), letter.failed))
+                grouped[key] = group
+                group.count += 1
+                group.last, group.traceback = letter.failed, letter.traceback
+                if as_json:
+                    members.add(_describe_member(letter, mask), rank=-group.count, section=group.number)
+        rows = [_describe_group(key, grouped[key], members, mask, index < MAX_TRACEBACKS) for index, key in enumerate(reversed(grouped))]
+        if as_json:
+            print_json({"groups": rows, "stored": stored})
+            return
     columns = ["count", "task", "exception", "reason", "first", "last"]
     print_table([column.capitalize() for column in columns], [[format_cell(row[column]) for column in columns] for row in rows])
     click.echo(f"{sum(row['count'] for row in rows)} dead letters")
@@ -189,7 +210,7 @@ def replay(ids: tuple[str, ...], stdin: bool, everything: bool, yes: bool, **fil
     --all skips the tasks that finished but could not store their result, unless --reason selects them.
     """
     ids += tuple(json.load(sys.stdin)) if stdin else ()
-    with open_deployment() as (_, store), one_reading(store) if yes else nullcontext():
+    with open_deployment() as (_, store), one_reading(store, ids or None) if yes else nullcontext():
         selected = _selected(store, ids, everything, filters, skip_finished=everything and not filters["reason"])
         if selected and not yes and everything:
             confirm(f"Replay {len(selected)} tasks?")
@@ -201,7 +222,7 @@ def replay(ids: tuple[str, ...], stdin: bool, everything: bool, yes: bool, **fil
 def purge(ids: tuple[str, ...], stdin: bool, everything: bool, yes: bool, **filters: Any) -> None:
     """Delete dead letters permanently."""
     ids += tuple(json.load(sys.stdin)) if stdin else ()
-    with open_deployment() as (_, store), one_reading(store) if yes else nullcontext():
+    with open_deployment() as (_, store), one_reading(store, ids or None) if yes else nullcontext():
         selected = _selected(store, ids, everything, filters)
         if selected and not yes:
             confirm(f"Permanently delete {len(selected)} dead letters?")
@@ -240,19 +261,19 @@ def _describe_member(letter: DeadLetter, mask: Mask) -> dict[str, str]:
 
 
 def _describe_group(
-    key: tuple[str, str, str], traceback: str | None, members: list[dict[str, str]], mask: Mask, with_traceback: bool
+    key: tuple[str, str, str], group: _Group, members: Spool[dict[str, str]], mask: Mask, with_traceback: bool
 ) -> dict[str, Any]:
-    """Return the fields of a group from its latest traceback and its dead letters, oldest first."""
+    """Return the fields of a group with its dead letters, the latest first."""
     task, exception, reason = key
     return {
         "task": shortened(task, MAX_NAME_LENGTH),
         "exception": shortened(mask(exception), MAX_NAME_LENGTH),
         "reason": reason,
-        "count": len(members),
-        "first": members[0]["failed"],
-        "last": members[-1]["failed"],
-        "traceback": mask(traceback) if with_traceback and traceback else None,
-        "letters": members[::-1],
+        "count": group.count,
+        "first": _iso(group.first),
+        "last": _iso(group.last),
+        "traceback": mask(group.traceback) if with_traceback and group.traceback else None,
+        "letters": StreamedList(members.section(group.number), group.count),
     }
 
 

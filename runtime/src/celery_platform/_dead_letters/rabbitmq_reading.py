@@ -1,0 +1,113 @@
+"""Reads RabbitMQ's queues of dead letters into an index, one message at a time.
+
+A reading takes every message, also for one ID. RabbitMQ puts returned messages behind those that an earlier reader has returned, so a
+reader that stopped early would reorder the queue, and both the expiry and `trim` delete from its front.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from itertools import count
+from typing import TYPE_CHECKING, Any
+
+from kombu.entity import Queue
+
+from celery_platform._brokers.rabbitmq.browsing import Snapshot
+from celery_platform._core.messages import storable
+from celery_platform._core.outcomes import REJECTED, WORKER_LOST
+from celery_platform._core.spool import Spool
+from celery_platform._dead_letters import parts
+from celery_platform._dead_letters.index import LetterIndex
+from celery_platform._dead_letters.model import EXPIRED, RUNS_HEADER, UNREADABLE_ERRORS, DeadLetter, Original, unreadable_letter
+from celery_platform._dead_letters.store import DocumentStore
+
+if TYPE_CHECKING:
+    from kombu.message import Message
+
+#: The dead letter reason for each of RabbitMQ's reasons (rabbitmq.com/docs/dlx).
+BROKER_REASONS = {"delivery_limit": WORKER_LOST, "rejected": REJECTED, "expired": EXPIRED}
+
+#: The number of a message's snapshot, and its delivery tag.
+Receipt = tuple[int, int]
+
+
+def letter_of(documents: DocumentStore, messages: list[Original]) -> DeadLetter:
+    """Return the dead letter for a document, the parts of a document, or a message that RabbitMQ dead-lettered."""
+    message = messages[0]
+    try:
+        if parts.is_part(message):
+            return documents.read(parts.joined(messages))
+        history = message.headers.get("x-death")
+        return _from_x_death(message, history) if history else documents.read(message.body)
+    except UNREADABLE_ERRORS as error:
+        return unreadable_letter(message, error)
+
+
+def _from_x_death(message: Original, history: list[dict[str, Any]]) -> DeadLetter:
+    # The latest entry comes first. Older entries describe delays, each of which RabbitMQ records as a dead-lettering.
+    entry = history[0]
+    original = replace(message, queue=entry["queue"], exchange=entry["exchange"], routing_key=entry["routing-keys"][0])
+    when = entry["time"].timestamp()
+    return DeadLetter(
+        id=storable(original.id),
+        task=storable(original.task),
+        reason=BROKER_REASONS.get(entry["reason"], entry["reason"]),
+        original=original,
+        exception="RabbitMQ",
+        message=entry["reason"],
+        traceback=None,
+        runs=original.headers.get(RUNS_HEADER, 0),
+        retries=original.retries,
+        received=when,
+        failed=when,
+        hostname="",
+    )
+
+
+class Reading:
+    """The dead letters of some queues. Their messages return to the queues when the channels close, unless they were removed."""
+
+    def __init__(self, documents: DocumentStore, index: LetterIndex[DeadLetter]) -> None:
+        self.index, self._documents = index, documents
+        self._snapshots: list[Snapshot] = []
+        self._positions = count()
+
+    def read(self, queue: Queue) -> None:
+        """Add the dead letters of a queue that is bound to a channel of its own. Raises QueueInUse and the broker's errors."""
+        sections: dict[str, int] = {}
+        with Spool[tuple[Original, Receipt]]() as waiting_parts:
+
+            def receive(message: Message) -> None:
+                original, receipt = Original.of(message, "?"), (len(self._snapshots), message.delivery_tag)
+                if parts.is_part(original):
+                    section = sections.setdefault(str(original.headers.get(parts.DOCUMENT)), len(sections))
+                    waiting_parts.add((original, receipt), section=section)
+                elif self._may_be_wanted(original):
+                    self._add([(original, receipt)])
+
+            self._snapshots.append(Snapshot(queue, receive))
+            for section in sections.values():
+                self._add([*waiting_parts.section(section)])
+
+    def _may_be_wanted(self, message: Original) -> bool:
+        # Parsing every document would take most of the time. A message that is no readable document has an ID of its own.
+        return self.index.hint in message.body or self.index.wants(storable(message.id))
+
+    def _add(self, received: list[tuple[Original, Receipt]]) -> None:
+        messages, receipts = [message for message, _ in received], [receipt for _, receipt in received]
+        letter, position = letter_of(self._documents, messages), next(self._positions)
+        try:
+            self.index.add(letter.key, letter.failed, position, letter, receipts)
+        except RecursionError as error:
+            letter = unreadable_letter(replace(messages[0], headers={}, properties={}), error)
+            self.index.add(letter.key, letter.failed, position, letter, receipts)
+
+    def remove(self, key: str) -> None:
+        """Acknowledge the messages of all copies of a dead letter."""
+        for number, tag in self.index.receipts(key):
+            self._snapshots[number].remove(tag)
+
+    def confirm_removals(self) -> None:
+        """See Snapshot."""
+        for snapshot in self._snapshots:
+            snapshot.confirm_removals()
