@@ -1,4 +1,4 @@
-"""Read the countdowns, the paused queues and the held and set-aside tasks of a vhost, without delivering them. See rabbitmq/survey.py."""
+"""Read the countdowns, the paused queues and the held and set-aside tasks of a vhost, without delivering them."""
 
 from __future__ import annotations
 
@@ -41,21 +41,28 @@ def _text(field: str) -> str:
 
 
 def _task(fields: list[str]) -> Task:
-    name, key, id_ = map(_text, fields[:3])
+    name, routing_key, id_ = map(_text, fields[:3])
     if DELAY_QUEUE.fullmatch(name):
-        return Task(rules.SCHEDULED, DELAY.sub("", key), id_, *fields[3:])
-    lane = LANE.fullmatch(name)
-    return Task(rules.SET_ASIDE if name == SET_ASIDE_QUEUE else rules.QUEUED, lane[1] if lane else name, id_, *fields[3:])
+        kind, queue = rules.SCHEDULED, DELAY.sub("", routing_key)
+    elif name == SET_ASIDE_QUEUE:
+        kind, queue = rules.SET_ASIDE, name
+    elif lane := LANE.fullmatch(name):
+        kind, queue = rules.QUEUED, lane[1]
+    else:
+        kind, queue = rules.QUEUED, name
+    properties, body = fields[3:]
+    return Task(kind, queue, id_, properties, body)
 
 
 def read(rabbit: Rabbit, vhost: str, queues: Sequence[str], unread: Counter[str], only_ids: bool = False) -> Iterator[Task]:
-    """Yield the tasks. `unread` receives the number of other tasks in each queue that exists, which are on their way to a worker.
+    """Yield each queue's tasks in order. `unread` receives the number of its other tasks, which are on their way to a worker.
 
     Raises:
         RabbitError: if the node does not answer, or a queue has no leader.
     """
     program = script(
         programs.PEEK,
+        programs.EACH_READY,
         programs.SAVE_TASKS,
         VHost=vhost,
         Names=[*DELAY_QUEUES, *queues, SET_ASIDE_QUEUE],

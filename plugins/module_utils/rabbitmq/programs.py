@@ -1,10 +1,10 @@
 r"""The Erlang programs that modules run. They are in a Python file, because Ansible sends no other files to a host with a module.
 
 They replace commands that RabbitMQ's tools lack, or that would start an Erlang VM for each queue or message. They call private functions
-of RabbitMQ, and depend on the field order of its records `resource`, `binding`, `exchange`, `content`, `P_basic` and, before 3.13,
-`basic_message`. Check them before you support a new version of RabbitMQ. This command lists the functions:
+of RabbitMQ, and depend on the field order of its records `resource`, `binding`, `exchange`, `content`, `P_basic`, `rabbit_fifo` and,
+before 3.13, `basic_message`. Check them before you support a new version of RabbitMQ. This command lists the functions:
 
-    git grep -ohE '\b(rabbit\w*|amqqueue|ra|mc):\w+\(' plugins | sort -u
+    git grep -ohE '\b(rabbit\w*|amqqueue|lqueue|ra|ra_\w+|mc):\w+\(' plugins | sort -u
 """
 
 #: Defines Applied(Replica): the index of the last log entry that a replica has applied, or -1 if it is offline.
@@ -184,22 +184,23 @@ REMOVE_QUEUES = r"""
  || {VHost, Name} <- Keys]
 """
 
-#: Defines Print(Tag, Fields), which prints a line with fields in base64; Peek(Queue, Position), which returns the routing key, the
-#: properties, the headers and the body of a ready message, or `gone`; and Unforwarded(Queue), the number of due messages that RabbitMQ has
-#: yet to forward, which are neither ready nor readable. Before 3.13, a message is a basic_message record.
+#: Defines Print(Tag, Fields), which prints a line with fields in base64; Decode(Message), which returns the routing key, the properties,
+#: the headers and the body; Peek(Queue, Position), which decodes a ready message, or returns `gone`; and Unforwarded(Queue), the number of
+#: due messages that RabbitMQ has yet to forward, which are neither ready nor readable. Before 3.13, a message is a basic_message record.
 PEEK = r"""
 Print = fun(Tag, Fields) -> io:format("~s~s~n", [Tag, [[" .", base64:encode(Field)] || Field <- Fields]]) end,
 Open = fun
     (Message) when element(1, Message) =:= basic_message -> {element(3, Message), element(4, Message)};
     (Message) -> {mc:routing_keys(Message), mc:protocol_state(mc:prepare(read, mc:convert(mc_amqpl, Message)))} end,
+Decode = fun(Message) ->
+    {[Key | _], Encoded} = Open(Message),
+    Content = rabbit_binary_parser:ensure_content_decoded(Encoded),
+    Properties = element(3, Content),
+    Headers = case element(4, Properties) of undefined -> []; Table -> Table end,
+    {Key, Properties, Headers, iolist_to_binary(lists:reverse(element(6, Content)))} end,
 Peek = fun(Queue, Position) ->
     case ra:aux_command(amqqueue:get_pid(Queue), {peek, Position}) of
-        {ok, {_, Message}} ->
-            {[Key | _], Encoded} = Open(Message),
-            Content = rabbit_binary_parser:ensure_content_decoded(Encoded),
-            Properties = element(3, Content),
-            Headers = case element(4, Properties) of undefined -> []; Table -> Table end,
-            {Key, Properties, Headers, iolist_to_binary(lists:reverse(element(6, Content)))};
+        {ok, {_, Message}} -> Decode(Message);
         {error, no_message_at_pos} -> gone
     end end,
 Unforwarded = fun(Queue) ->
@@ -208,8 +209,49 @@ Unforwarded = fun(Queue) ->
         _ -> 0 end end
 """
 
+#: Defines EachReady(Queue, Visit), which calls a function with each ready message of a quorum queue, in the order of their delivery.
+#: A peek walks the queue from its front, so this takes the messages' indexes from the queue's state once, and reads them from its Raft log.
+#: Each page has a process and a reader of its own on the leader's node, because a reader goes stale when the log moves to new files.
+EACH_READY = r"""
+Drain = fun Drain(Messages, Taken) ->
+    case rabbit_fifo_q:out(Messages) of empty -> lists:reverse(Taken); {First, Others} -> Drain(Others, [First | Taken]) end end,
+ReadyIndexes = fun(Server) ->
+    {ok, {_, Machine}, _} = ra:local_query(Server, fun(Machine) -> Machine end, 60000),
+    Enqueued = case element(3, Machine) of
+        Messages when element(1, Messages) =:= rabbit_fifo_q -> Drain(Messages, []);
+        Messages -> lqueue:to_list(Messages) end,
+    Returned = lqueue:to_list(element(5, Machine)),
+    lists:map(fun erlang:hd/1, Returned ++ Enqueued) end,
+IsMessage = fun(Field) -> is_tuple(Field) andalso lists:member(element(1, Field), [mc, basic_message]) end,
+ReadPage = fun
+    ReadPage(Reader, [Index | Later] = Unread, Visit) ->
+        case catch ra_log_reader:sparse_read(Reader, [Index], []) of
+            {[{Index, _, {'$usr', _, Command, _}}], Moved} ->
+                [Message] = lists:filter(IsMessage, tuple_to_list(Command)),
+                Visit(Message),
+                ReadPage(Moved, Later, Visit);
+            _ -> Unread end;
+    ReadPage(_, [], _) -> [] end,
+ReadAll = fun
+    ReadAll(_, [], _, _) -> ok;
+    ReadAll(Server, _, _, 5) -> error({cannot_read_the_log, Server});
+    ReadAll({_, Node} = Server, Indexes, Visit, Failures) ->
+        Page = lists:sublist(Indexes, 1000),
+        Later = lists:nthtail(length(Page), Indexes),
+        case erpc:call(Node, fun() -> ReadPage(ra:register_external_log_reader(Server), Page, Visit) end, 600000) of
+            [] -> ReadAll(Server, Later, Visit, 0);
+            Unread ->
+                % The log has moved, or the message has left the queue.
+                timer:sleep(200),
+                StillReady = sets:from_list(ReadyIndexes(Server), [{version, 2}]),
+                Remaining = [Index || Index <- Unread ++ Later, sets:is_element(Index, StillReady)],
+                ReadAll(Server, Remaining, Visit, case Remaining of Indexes -> Failures + 1; _ -> 0 end)
+        end end,
+EachReady = fun(Queue, Visit) -> ReadAll(amqqueue:get_pid(Queue), ReadyIndexes(amqqueue:get_pid(Queue)), Visit, 0) end
+"""
+
 #: Prints a line `queue` for each queue in Names that exists in VHost, and a line `message` for each message of those that are in Read,
-#: and of the task queues and lanes that are paused. Needs PEEK. A queue's last message is read first, because the others move to the front.
+#: and of the task queues and lanes that are paused. Needs PEEK and EACH_READY.
 #: The line `queue` has the name, the state, and the number of messages that are not read. With OnlyIDs, messages have no content.
 #: PausePrefix, LanePattern: the names of the queues that hold pauses and held tasks.
 SAVE_TASKS = r"""
@@ -221,20 +263,17 @@ Counts = fun(Queue) ->
 IsPaused = fun(Name) -> [Queue || Queue <- Lookup(<<PausePrefix/binary, Name/binary>>), Counts(Queue) =/= {0, 0}] =/= [] end,
 Lanes = [Name || Queue <- rabbit_amqqueue:list(VHost), Name <- [element(4, amqqueue:get_name(Queue))],
                  re:run(Name, LanePattern) =/= nomatch],
-Save = fun(Queue, Name, Position) ->
-    case Peek(Queue, Position) of
-        gone -> ok;
-        {Key, Properties, Headers, Body} ->
-            ID = case lists:keyfind(<<"id">>, 1, Headers) of {_, _, Value} when is_binary(Value) -> Value; _ -> <<>> end,
-            Content = case OnlyIDs of 1 -> [<<>>, <<>>]; 0 -> [rabbit_framing_amqp_0_9_1:encode_properties(Properties), Body] end,
-            Print("message", [Name, Key, ID | Content])
-    end end,
+Save = fun(Name, Message) ->
+    {Key, Properties, Headers, Body} = Decode(Message),
+    ID = case lists:keyfind(<<"id">>, 1, Headers) of {_, _, Value} when is_binary(Value) -> Value; _ -> <<>> end,
+    Content = case OnlyIDs of 1 -> [<<>>, <<>>]; 0 -> [rabbit_framing_amqp_0_9_1:encode_properties(Properties), Body] end,
+    Print("message", [Name, Key, ID | Content]) end,
 [begin
     {Ready, Held} = Counts(Queue),
     [{_, State}] = rabbit_amqqueue:info(Queue, [state]),
     Wanted = case lists:member(Name, Read ++ Lanes) orelse IsPaused(Name) of true -> Ready; false -> 0 end,
     Print("queue", [Name, atom_to_binary(State), integer_to_binary(Ready - Wanted + Held + Unforwarded(Queue))]),
-    lists:foreach(fun(Position) -> Save(Queue, Name, Position) end, lists:seq(Wanted, 1, -1))
+    Wanted > 0 andalso EachReady(Queue, fun(Message) -> Save(Name, Message) end)
  end || Name <- Names ++ Lanes, Queue <- Lookup(Name)],
 done
 """

@@ -11,10 +11,13 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+import amqp
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.backups import data_identity, rabbitmq_tasks
 from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.cli import Rabbit
+from kombu import Connection
 
+from celery_platform._core.layout import SET_ASIDE_QUEUE
 from support.shop import SHOP
 from support.sites import Site, cli, wait_for
 
@@ -86,6 +89,27 @@ def test_backup_of_rabbitmq_is_restored_without_running_a_task(
         cli(site, "backlog", "replay", "works", "--yes")
         wait_for("the replayed tasks", lambda: ran.read_text().split() == ["fails", "works", "works"])
     assert json.loads(cli(site, "backlog", "list", "--json").stdout)["set_aside"] == []
+
+
+def test_backup_reads_a_long_queue_in_order_and_delivers_nothing(rabbitmq: tuple[str, Callable[..., str]], rabbit: Rabbit) -> None:
+    url, ids = rabbitmq[0], [*map(str, range(1100))]
+    with Connection(url, password="guest") as connection:
+        with connection.channel() as channel:
+            channel.queue_declare(
+                SET_ASIDE_QUEUE, durable=True, auto_delete=False, arguments={"x-queue-type": "quorum", "x-delivery-limit": 9}
+            )
+            for id in ids:
+                channel.basic_publish(amqp.Message("{}", application_headers={"id": id}), routing_key=SET_ASIDE_QUEUE)
+            # A returned message waits in another part of the queue's state.
+            wait_for("a delivery", lambda: channel.basic_get(SET_ASIDE_QUEUE))
+        channel = connection.default_channel
+        wait_for("the messages", lambda: channel.queue_declare(SET_ASIDE_QUEUE, passive=True).message_count == len(ids))
+
+        assert [task.id for task in rabbitmq_tasks.read(rabbit, url.rpartition("/")[2], [], Counter())] == ids
+
+        returned, untouched = (channel.basic_get(SET_ASIDE_QUEUE) for _ in range(2))
+    assert (returned.headers["id"], returned.headers["x-delivery-count"]) == ("0", 1)
+    assert (untouched.headers["id"], untouched.delivery_info["redelivered"]) == ("1", False)
 
 
 @pytest.mark.slow
