@@ -10,12 +10,14 @@ import hashlib
 import json
 import math
 import re
+import sys
 import time
 from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
 from ..formats import layout
 from ..formats.plain_layout import CONTROL_QUEUE, queue_of_list, task_name
+from . import paging
 from .client import Client
 
 KINDS = ("queued", "scheduled", "unacknowledged", "set_aside", "dead_letters", "results")
@@ -30,8 +32,8 @@ SET_ASIDE = re.compile(f"(.*?:)??{layout.set_aside_key('(.+)')}".encode(), re.DO
 RESULT = layout.TASK_RESULT.encode()
 #: Begins the keys that describe the server, and belong to no application.
 OWN_PREFIX = b"celery-platform:"
-#: Messages per command. A message can be several megabytes long.
-PAGE = 100
+#: Messages that one round trip samples. A message can be several megabytes long, and a foreign Redis may not allow scripts.
+SAMPLE_SIZE = 10
 #: Keys per SCAN.
 SCAN_COUNT = 5000
 #: The ranges of a list that are searched for a task. A malformed message at either end must not hide a queue.
@@ -93,7 +95,7 @@ def task_lists(client: Client, lists: Iterable[bytes]) -> set[bytes]:
     names = {key: queue_of_list(key.decode(errors="replace")) for key in lists}
     candidates = [key for key, name in names.items() if not any(map(CONTROL_QUEUE.fullmatch, name.split(":")))]
     for first, last in SAMPLES:
-        size = PAGE // (last - first + 1)
+        size = SAMPLE_SIZE // (last - first + 1)
         for start in range(0, len(candidates), size):
             batch = candidates[start : start + size]
             samples = client.pipeline(("LRANGE", key, first, last) for key in batch)
@@ -127,16 +129,10 @@ def set_aside_entry(store: Store) -> tuple[bytes, bytes] | None:
 def pages(client: Client, store: Store) -> Iterator[dict[int | bytes, bytes]]:
     """Yield the messages of a store, by list position or hash field. The newest message of a list comes first."""
     client("SELECT", store.database)
-    if not store.index_key:
-        start = 0
-        while items := client("LRANGE", store.key, start, start + PAGE - 1):
-            yield dict(enumerate(items, start))
-            start += PAGE
-        return
-    fields = client("HKEYS", store.key)
-    for start in range(0, len(fields), PAGE):
-        page = fields[start : start + PAGE]
-        yield {field: value for field, value in zip(page, client("HMGET", store.key, *page), strict=True) if value is not None}
+    if store.index_key:
+        yield from paging.hash_pages(client, store.key)
+    else:
+        yield from paging.list_pages(client, store.key, 0, sys.maxsize)
 
 
 def task_id(store: Store, field: int | bytes, message: bytes) -> bytes:

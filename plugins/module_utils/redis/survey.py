@@ -13,7 +13,7 @@ from ..formats import layout
 from ..releases.deployed_revision import Revision
 from ..storage import stored_items as items
 from ..storage.stored_items import Item, Tally
-from . import contents
+from . import contents, paging
 from .client import Client, RedisError
 
 #: An application's name and a queue's name in a key.
@@ -24,7 +24,7 @@ RUNTIME_KEY = re.compile(
     f"({NAME}):(?:{'|'.join(layout.LETTER_INDEXES.values())}|{layout.SET_ASIDE_INDEX}"
     f"|(?:{layout.times_key('')}|{layout.wake_key('')})({QUEUE}))"
 )
-#: Messages that one command reads, and that one command deletes.
+#: Messages between two checks of the time, and messages that one command deletes.
 PAGE, DELETE_BATCH = 200, 5000
 #: Seconds by which listing the keys may exceed the time for reading. Without the list, nothing can be counted.
 SCAN_GRACE = 60
@@ -113,9 +113,10 @@ class RedisSurvey:
             offset += PAGE
         self._tally.add(application, self._database, unread._replace(examined=False), size - offset)
 
-    def _list_page(self, unread: Item, key: str | bytes, offset: int) -> list[Item]:
-        payloads = self._client("LRANGE", key, offset, offset + PAGE - 1)
-        return [items.redis_task(unread.kind, unread.queue, payload)._replace(priority=unread.priority) for payload in payloads]
+    def _list_page(self, unread: Item, key: str | bytes, offset: int) -> Iterator[Item]:
+        for page in paging.list_pages(self._client, key, offset, offset + PAGE):
+            for payload in page.values():
+                yield items.redis_task(unread.kind, unread.queue, payload)._replace(priority=unread.priority)
 
     def _count_list(self, application: str, unread: Item, key: str | bytes, most: int | None) -> None:
         self._count(application, unread, self._client("LLEN", key), most, partial(self._list_page, unread, key))
@@ -126,22 +127,21 @@ class RedisSurvey:
         members = self._client("ZRANGE", f"{application}:{layout.SET_ASIDE_INDEX}", 0, -1)
         return [(layout.set_aside_queue(member.decode(errors="replace")), member, lists + member) for member in members]
 
-    def _indexed_page(self, index: str, key: str, describe: Callable[[bytes], Item], offset: int) -> list[Item]:
+    def _indexed_page(self, index: str, key: str, describe: Callable[[bytes], Item], offset: int) -> Iterator[Item]:
         # From the end, because entries that leave at the front would shift unread entries past the offset.
         fields = self._client("ZRANGE", index, -offset - PAGE, -offset - 1)
-        return [describe(value) for value in self._client.pipeline(("HGET", key, field) for field in fields) if value is not None]
+        return map(describe, paging.values(self._client, key, fields))
 
     def _count_timed(self, application: str, unread: Item, most: int | None) -> None:
         """Count a queue's scheduled tasks, or its held tasks, which count as queued."""
         index, key = _timed_keys(application, unread.queue)
         size = self._client("ZCOUNT", index, *items.SCORES[unread.kind])
 
-        def page(offset: int) -> list[Item]:
+        def page(offset: int) -> Iterator[Item]:
             # From the end, as in `_indexed_page`. By rank, because Redis walks to an offset within a range of scores.
             later = self._client("ZCOUNT", index, *items.SCORES[items.SCHEDULED]) if unread.kind == items.QUEUED else 0
             fields = self._client("ZRANGE", index, -later - min(size, offset + PAGE), -later - offset - 1)
-            values = self._client.pipeline(("HGET", key, field) for field in fields)
-            return [items.redis_task(unread.kind, unread.queue, value) for value in values if value is not None]
+            return (items.redis_task(unread.kind, unread.queue, value) for value in paging.values(self._client, key, fields))
 
         self._count(application, unread, size, most, page)
 
