@@ -304,3 +304,9 @@ def test_older_count_by_name_does_not_contradict_the_queue_s_total(waiting):
 @pytest.mark.parametrize("broker", ["redis", "rabbitmq"])
 def test_schedule_promises_a_list_of_countdowns_only_on_redis(broker):
     assert ("on their queue's page" in Site(broker).get("/schedule")) == (broker == "redis")
+
+
+def test_overview_counts_the_set_aside_tasks_of_rabbitmq():
+    site = Site(answers={"totals": {"broker": "rabbitmq", "queues": [], "dead_letters": 0, "set_aside": 3}})
+
+    assert "3 tasks set aside" in site.get("/")

@@ -83,6 +83,7 @@ def test_backup_of_rabbitmq_is_restored_without_running_a_task(
     assert restore(site, lines, revoked=["cancelled"], present=waiting)[0] == {}
     (row,) = json.loads(cli(site, "backlog", "list", "--json").stdout)["set_aside"]
     assert (row["task"], row["queue"], row["count"]) == ("works", queue, 2)
+    assert json.loads(cli(site, "backlog", "totals", "--json").stdout)["set_aside"] == 2
     assert json.loads(cli(site, "backlog", "delete", "works", "--dry-run", "--json").stdout)["count"] == 2
     with site.worker():
         assert ran.read_text().split() == ["fails"]

@@ -19,7 +19,7 @@ from kombu.entity import Exchange, Queue
 from celery_platform._brokers import writes
 from celery_platform._brokers.errors import OutcomeUnknown, is_permanent, is_too_large
 from celery_platform._brokers.publishing import pooled_producer
-from celery_platform._brokers.rabbitmq.browsing import QueueInUse
+from celery_platform._brokers.rabbitmq.browsing import QueueInUse, is_absent
 from celery_platform._brokers.rabbitmq.encoding import amqp_properties, amqp_value
 from celery_platform._brokers.rabbitmq.window import Item, Result, Window
 from celery_platform._compat.delayed_delivery import MAX_LEVEL, calculate_routing_key, level_name
@@ -176,8 +176,7 @@ class RabbitStore(DocumentStore):
         try:
             reading.read(self._expected(channel))
         except (AccessRefused, NotFound) as error:
-            # RabbitMQ also answers 404 for a queue that is down.
-            if isinstance(error, NotFound) and "no queue" not in str(error):
+            if not is_absent(error):
                 raise
 
     @contextmanager

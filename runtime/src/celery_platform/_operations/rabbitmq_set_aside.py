@@ -11,9 +11,10 @@ from amqp.exceptions import AccessRefused, NotFound
 from kombu.entity import Exchange, Queue
 
 from celery_platform._brokers import writes
-from celery_platform._brokers.rabbitmq.browsing import Snapshot
+from celery_platform._brokers.rabbitmq.browsing import Snapshot, is_absent
 from celery_platform._brokers.redis.message import bounded_name
 from celery_platform._brokers.redis.set_aside import Group
+from celery_platform._compat.queue_counts import declare_passively
 from celery_platform._core import layout
 from celery_platform._core.spool import Spool
 from celery_platform._dead_letters.model import Original
@@ -50,6 +51,18 @@ def add(store: RabbitStore, original: Original, now: float) -> None:
         store.publish_copy(copy, exchange=QUEUE.exchange, routing_key=QUEUE.routing_key, declare=[QUEUE])
 
     marked.publish(publish)
+
+
+def count(connection: Any) -> int | None:
+    """Return the number of set-aside tasks without delivering any. None while a command reads them. Raises the broker's errors."""
+    with connection.channel() as channel:
+        try:
+            _, ready, readers = declare_passively(channel, QUEUE.name)
+        except (AccessRefused, NotFound) as error:
+            if not is_absent(error):
+                raise
+            return 0
+    return None if readers else int(ready)
 
 
 def _task(message: Any) -> SetAsideTask:
@@ -99,8 +112,7 @@ def reading(store: RabbitStore, selects: Callable[[SetAsideTask], bool] = lambda
         try:
             snapshot = Snapshot(QUEUE(connection.channel()), receive)
         except (AccessRefused, NotFound) as error:
-            # A broker that others run may lack the queue. RabbitMQ also answers 404 for a queue that is down.
-            if isinstance(error, NotFound) and "no queue" not in str(error):
+            if not is_absent(error):
                 raise
             yield SetAsideTasks(tasks, lambda _: None)
             return

@@ -19,6 +19,7 @@ from celery_platform._brokers.pauses.model import Pause, read_pauses
 from celery_platform._brokers.pauses.selection import pause_store
 from celery_platform._brokers.rabbitmq import held
 from celery_platform._brokers.redis.message import summarize
+from celery_platform._operations import rabbitmq_set_aside
 from celery_platform._operations.backlog import open_store
 from celery_platform.settings import Settings
 
@@ -40,14 +41,25 @@ class QueueTotals:
     set_aside: int | None
 
 
-def read_totals(app: Celery, settings: Settings) -> tuple[list[QueueTotals], int | None]:
-    """Return the totals of all declared queues, and the number of dead letters if it is known. Raises the broker's errors."""
+@dataclass(frozen=True)
+class Totals:
+    """The tasks of an application. A number is None while another client reads those messages from RabbitMQ."""
+
+    queues: list[QueueTotals]
+    dead_letters: int | None
+    #: RabbitMQ keeps them in one queue, so only this total is known there.
+    set_aside: int | None
+
+
+def read_totals(app: Celery, settings: Settings) -> Totals:
+    """Return the totals of the application and of all declared queues. Raises the broker's errors."""
     poller, names = stats.poller_for(app, settings, verify=True), [queue.name for queue in settings.queues]
     if isinstance(poller, stats.RabbitMQPoller):
         poller.list_lanes = partial(held.list_lanes, index=lanes, verify=False)
     with closing(poller):
         found = poller.poll()
         ages = {queue: int(age) for queue, age in longest_waits(poller, found).items()} if isinstance(poller, stats.RedisPoller) else {}
+        all_set_aside = rabbitmq_set_aside.count(poller.connection) if isinstance(poller, stats.RabbitMQPoller) else None
     if found.errors:
         raise OperationalError("; ".join(f"Cannot read the queue {name}: {error}" for name, error in found.errors.items()))
     with closing(pause_store(app, settings)) as store:
@@ -59,6 +71,7 @@ def read_totals(app: Celery, settings: Settings) -> tuple[list[QueueTotals], int
     if settings.uses_redis_broker:
         with open_store(settings) as aside:
             groups = aside.groups()
+        all_set_aside = sum(stored.size for stored in groups)
         set_aside = {name: sum(size for group, size, _ in groups if group.queue == name) for name in names}
 
     def totals(name: str) -> QueueTotals:
@@ -67,7 +80,7 @@ def read_totals(app: Celery, settings: Settings) -> tuple[list[QueueTotals], int
             name, waiting, found.held.get(name, 0), found.scheduled.get(name), ages.get(name), pauses.get(name), set_aside.get(name)
         )
 
-    return [*map(totals, names)], None if found.letters_in_use else found.dead_letters
+    return Totals([*map(totals, names)], None if found.letters_in_use else found.dead_letters, all_set_aside)
 
 
 def longest_waits(poller: stats.RedisPoller, found: stats.BrokerStats) -> dict[str, float]:

@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+from amqp.exceptions import AccessRefused, NotFound
 from kombu.entity import Queue
 from kombu.exceptions import OperationalError
 
@@ -31,6 +32,11 @@ DELIVERY_TIMEOUT = 5
 
 class QueueInUse(OperationalError, PlatformError):
     """Another client holds messages of a queue."""
+
+
+def is_absent(error: AccessRefused | NotFound) -> bool:
+    """Return whether a broker that others run lacks an optional queue. RabbitMQ also answers 404 for a queue that is down."""
+    return isinstance(error, AccessRefused) or "no queue" in str(error)
 
 
 class Snapshot:
