@@ -22,6 +22,15 @@
         - not ansible_check_mode
         - ansible_skip_tags | length == 0
 
+    # The role redis does this on its hosts. The role rabbitmq does not have the settings for backups.
+    - name: Configure backup monitoring
+      ansible.builtin.import_role:
+        name: celery_platform.stack.common
+        tasks_from: backup_record.yml
+      when:
+        - "'rabbitmq' in group_names"
+        - "'redis' not in group_names"
+
     - name: Check that the brokers have kept their data
       when: "'_celery_platform_identified' in groups"
       block:

@@ -61,7 +61,7 @@
       celery_platform.stack.redis_backup_record:
         path: "{{ __site_backup_record }}"
       register: __redis_recorded
-      when: "'redis' in group_names and not redis_restore_file | default('')"
+      when: inventory_hostname in __redis.backup_hosts and not redis_restore_file | default('')
 
     - name: Check that the backup belongs to this deployment
       ansible.builtin.assert:

@@ -1,5 +1,5 @@
 #!/usr/bin/python
-"""Ansible module `redis_backup_record`: record on a Redis host when it was last backed up, for the status and for Prometheus."""
+"""Ansible module `redis_backup_record`: record on a broker's host when the last backup was taken, for the status and for Prometheus."""
 
 from __future__ import annotations
 
@@ -64,7 +64,8 @@ def work(arguments: dict[str, Any], check: bool = False) -> dict[str, Any]:
     if arguments["max_age"] is not None:
         changes["max_age"] = arguments["max_age"]
     record = record | changes
-    changed = bool(changes) and record != before
+    is_needed = bool(before or arguments["taken"] or arguments["max_age"])
+    changed = is_needed and bool(changes) and record != before
     if changed and not check:
         metrics = "".join(f"{metric} {record[name]}\n" for name, metric in METRICS.items())
         replace_file(arguments["path"], f"{HEADER}{json.dumps(record)}\n{metrics}")

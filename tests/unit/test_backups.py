@@ -7,6 +7,8 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.backups impo
 from ansible_collections.celery_platform.stack.plugins.modules import redis_backup_record, redis_backup_store
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import backup_reports as backups
 
+from support import preflight
+
 NOW, HOUR = 1_800_000_000, 3600
 
 
@@ -50,6 +52,7 @@ def test_record_keeps_the_first_deployment_time_and_the_last_backup(tmp_path):
     os.utime(config, (100, 100))
     reading = {"path": str(path), "deployed_files": [str(config)], "max_age": None, "taken": None, "location": "", "inherited": 0}
     assert not redis_backup_record.work(reading)["changed"]
+    assert not redis_backup_record.work(reading | {"max_age": 0})["changed"]
     assert not path.exists()
 
     assert redis_backup_record.work(reading | {"max_age": 60})["changed"]
@@ -141,3 +144,13 @@ def test_uploaded_copy_of_the_directory_counts_on_a_new_controller(tmp_path):
 
     assert health["problems"] == []
     assert backups.backup_name(NOW) in health["summary"]
+
+
+@pytest.mark.parametrize(
+    ("broker", "recipients", "hosts"), [("rabbitmq", ["age1a"], ["queue", "app"]), ("rabbitmq", [], []), ("redis", ["age1a"], ["queue"])]
+)
+def test_deploy_installs_age_where_a_backup_of_rabbitmq_needs_it(tmp_path, broker, recipients, hosts):
+    groups = {"redis": ["data"], "rabbitmq": ["queue"], "celery_worker": ["app"]}
+    site = preflight.site(tmp_path, groups, celery_broker=broker, redis_backup_recipients=recipients)
+
+    assert [host for host in ("queue", "app") if site.value("__site.backup_packages", host) == ["age"]] == hosts

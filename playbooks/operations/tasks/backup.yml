@@ -51,6 +51,7 @@
     __backup_directory: "{{ __redis.backup_catalog.files.partial }}"
   run_once: true
 
+# A deploy installs it, but the backups may have been configured since.
 - name: Install age
   ansible.builtin.apt:
     name: age

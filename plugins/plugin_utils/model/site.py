@@ -207,6 +207,23 @@ class Site(Section):
             for name in dict.fromkeys(filter(None, [*self.hosts_by_application, self.own_application]))
         ]
 
+    @derived
+    def rabbitmq_applications(self) -> list[str]:
+        """The names of the applications whose broker is RabbitMQ."""
+        return [one.name for one in self.applications if self.application_setting(one.name, "celery_broker") == "rabbitmq"]
+
+    @derived
+    def backup_packages(self) -> list[str]:
+        """The packages that this host needs for a backup of RabbitMQ. The package mirror may be down when the backup is taken."""
+        settings = self.settings
+        is_configured = any(settings.of_host(host, "redis_backup_recipients") for host in self.model.redis.backup_hosts)
+        if not is_configured:
+            return []
+        if settings.host in settings.group("rabbitmq"):
+            return ["age"]
+        runs_application = settings.host in (*settings.group("celery_worker"), *settings.group("celery_beat"))
+        return ["age"] if runs_application and self.own_application in self.rabbitmq_applications else []
+
     def host_that_sets(self, application: str, variable: str) -> str:
         """Return the first host of an application that sets a variable, or else this host if it is configured for it; '' if none."""
         inputs = self.settings.inputs

@@ -3,7 +3,7 @@ probes:
   - name: host
     module: probe_host
     arguments:
-      packages: "{{ __celery_app.packages }}"
+      packages: "{{ __celery_app.packages + __site.backup_packages }}"
       paths:
         - /etc/celery
         - /etc/celery/drained.prom

@@ -281,8 +281,8 @@ tests:
         exp_alerts: &overdue
           - exp_labels: {severity: ticket}
             exp_annotations:
-              summary: The Redis backup is overdue
-              description: No backup of Redis has been completed within redis_backup_max_age.
+              summary: The backup is overdue
+              description: No backup has been completed within redis_backup_max_age.
               runbook_url: https://ops1/prometheus/user/runbooks/RedisBackupOverdue.html
       - {eval_time: 31m, alertname: RedisBackupOverdue, exp_alerts: []}
 

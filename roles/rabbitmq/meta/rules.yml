@@ -6,7 +6,7 @@ probes:
       binds: "{{ [rabbitmq_bind] | flatten }}"
       disks: [{path: "{{ __rabbitmq.data }}", needed_mb: "{{ __rabbitmq_disk_needed_mb }}", service: "{{ __rabbitmq.service }}"}]
       names: "{{ __rabbitmq.resolved_names + __rabbitmq.unresolved_addresses }}"
-      packages: ["{{ __rabbitmq.package }}"]
+      packages: "{{ [__rabbitmq.package] + __site.backup_packages }}"
       groups: "{{ [pki_group] if rabbitmq_tls else [] }}"
   - name: rabbitmq
     module: rabbitmq_info

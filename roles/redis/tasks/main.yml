@@ -61,12 +61,9 @@
       tags: [redis_configure, redis_start]
 
 - name: Configure backup monitoring
-  celery_platform.stack.redis_backup_record:
-    path: "{{ __site_backup_record }}"
-    deployed_files: "{{ __redis.backup_record_files }}"
-    max_age: "{{ redis_backup_max_age if redis_backup_recipients else 0 }}"
-    inherited: "{{ __redis.persistent_backups | first | default('')
-      | celery_platform.stack.backup_time if redis_backup_recipients else 0 }}"
+  ansible.builtin.import_role:
+    name: celery_platform.stack.common
+    tasks_from: backup_record.yml
   when: redis_backup_recipients | length > 0 or __site_backup_record in __probe.paths
   tags: [redis, redis_configure]
 
