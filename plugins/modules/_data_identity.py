@@ -26,7 +26,6 @@ can_encrypt: {description: Whether C(age) is installed., returned: always, type:
 
 import json
 import shutil
-import sys
 from contextlib import suppress
 
 from ..module_utils.backups import data_identity
@@ -60,7 +59,7 @@ def main() -> None:
             live["rabbitmq"] = data_identity.in_rabbitmq(Rabbit(module, params["rabbitmq"]), assign.get("rabbitmq", ""))
     if params["record"] and not module.check_mode:
         replace_file(path, json.dumps(params["record"], indent=1, sort_keys=True) + "\n")
-    runs = audit_log.Store(params["directory"] or audit_log.DIRECTORY).history(sys.maxsize) if params["history"] else []
+    runs = audit_log.Store(params["directory"] or audit_log.DIRECTORY).history_with_purges() if params["history"] else []
     module.exit_json(changed=False, live=live, record=data_identity.read_record(path), runs=runs, can_encrypt=bool(shutil.which("age")))
 
 

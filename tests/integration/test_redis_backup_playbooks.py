@@ -207,3 +207,24 @@ def test_deploy_reports_a_loss_until_it_is_accepted(site):
     assert "Redis has lost its data" in site.run(*deploy)
     assert "lost" not in site.run(*deploy, site_accept_data_loss=True)
     assert "Saved the backup" in site.run("backup")
+
+
+@pytest.mark.slow
+def test_tasks_of_redis_are_not_restored_for_an_application_on_rabbitmq(site):
+    variables = site.folder / "inventory/group_vars/all.yml"
+    variables.parent.mkdir(exist_ok=True)
+    variables.write_text("celery_app_name: shop\ncelery_broker: rabbitmq\n")
+
+    assert "shop now uses RabbitMQ" in site.run("restore", fails=True)
+    assert not site.redis.keys("shop:*")
+    variables.write_text("celery_app_name: shop\n")
+    assert "Restored 1 set aside" in site.run("restore")
+
+
+def test_deploy_expects_backups_without_redis(tmp_path):
+    site = Site(tmp_path, port=0)
+    (tmp_path / "inventory/hosts.yml").write_text(json.dumps({"all": {"children": {"rabbitmq": {"hosts": {"data": None}}}}}))
+
+    site.run("../stages/identity", "playbooks/record.yml", "--skip-tags=none")
+
+    assert "celery_redis_backup_max_age_seconds 93600" in site.record.read_text()

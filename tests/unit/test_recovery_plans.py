@@ -1,7 +1,7 @@
 """The detection of lost data, and the decisions of a restore."""
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.module_utils.formats.text import TASKS_LINE
+from ansible_collections.celery_platform.stack.plugins.module_utils.formats.text import PURGED_LINE, TASKS_LINE
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.audit_log import Store
 from ansible_collections.celery_platform.stack.plugins.module_utils.remote import commands
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import data_identity, restore
@@ -54,17 +54,18 @@ def run(operation, details="", started="2027-01-02T00:00:00Z"):
     return {"operation": operation, "details": f"shop: {details}", "started": started, "outcome": "succeeded"}
 
 
-def plan(runs=(), live="", roles=None, dead_letters=False):
-    saved = {"broker": "redis", "runs": {}, "pauses": {"mail": {}, "batch": {}}}
-    manifest = {"time": 1_798_761_600, "data": {"redis": "old"}, "applications": {"shop": saved}}
+def plan(runs=(), live="", roles=None, dead_letters=False, on_rabbitmq=(), saved_broker="redis", redis=("a",)):
+    saved = {"broker": saved_broker, "runs": {}, "pauses": {"mail": {}, "batch": {}}}
+    manifest = {"time": 1_798_761_600, "data": {"redis": "old"}, "applications": {"shop": saved}, "saved": {"shop": {"queued": 1}}}
     return restore.plan(
         {"application": None, "dead_letters": dead_letters},
         file="backup",
         decrypted={"manifest": manifest, "files": [restore.REDIS_FILE]},
         roles=roles or {"a": MASTER},
         answers={"a": {"live": {"redis": live}, "runs": runs}},
-        groups={"redis": ["a"], "celery_worker": ["a"]},
+        groups={"redis": redis, "celery_worker": ["a"]},
         applications=[{"name": "shop", "hosts": ["a"], "queues": ["mail", "batch"]}],
+        on_rabbitmq=on_rabbitmq,
     )
 
 
@@ -98,6 +99,23 @@ def test_restore_warns_if_revokes_may_be_missing_from_the_history(runs, is_warne
     report = restore.report({"application": None, "dead_letters": False}, planned=plan(runs), loaded=loaded, restored=loaded, **facts)
 
     assert ("The history of shop does not reach back to the backup" in report["text"]) == is_warned
+
+
+@pytest.mark.parametrize(("subject", "status"), [("--all --task=shop.* --since=2h", 0), ("4 tasks: a b and others", 1)])
+def test_restore_skips_the_dead_letters_that_a_purge_has_reported(tmp_path, subject, status):
+    audit = {"directory": str(tmp_path), "record": run("dead-letters purge", subject) | {"id": "1"}}
+
+    result = commands.run(["sh", "-c", f"""echo '{PURGED_LINE}["a", "b", "c"]' >&2; exit {status}"""], audit)
+
+    assert result["stderr"] == ""
+    assert plan(Store(str(tmp_path)).history_with_purges())["selection"]["purged"] == {"shop": ["a", "b", "c"]}
+
+
+def test_tasks_of_redis_are_refused_after_a_change_to_rabbitmq():
+    assert "move-broker" in plan(on_rabbitmq=["shop"])["selection"]["refusals"]["shop"]
+    assert plan(on_rabbitmq=["shop"], saved_broker="rabbitmq")["selection"]["refusals"] == {}
+    with pytest.raises(RefusedError, match="shop now uses RabbitMQ"):
+        plan(on_rabbitmq=["shop"], redis=())
 
 
 @pytest.mark.parametrize(("roles", "error"), [({"a": MASTER, "b": MASTER}, "Several hosts"), ({"a": {"msg": "refused"}}, "a: refused")])

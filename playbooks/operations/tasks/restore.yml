@@ -10,6 +10,7 @@
       roles: "{{ __redis.roles }}"
       groups: "{{ groups }}"
       applications: "{{ __site.applications }}"
+      on_rabbitmq: "{{ __site.rabbitmq_applications }}"
     by_host: {answers: __data_answer}
   run_once: true
   register: __restore

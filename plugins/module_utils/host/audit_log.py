@@ -10,6 +10,7 @@ import fcntl
 import json
 import os
 import shlex
+import sys
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -23,6 +24,8 @@ DIRECTORY = "/var/lib/celery-platform-lock"
 LOG = "audit.log"
 #: Bytes at which the log is rotated. One rotated file is kept.
 LOG_SIZE = 1024**2
+#: Has the IDs of the dead letters that each run has purged, which do not fit into its record. The size holds 200,000 IDs.
+PURGES, PURGES_SIZE = "purged.log", 8 * 1024**2
 #: Seconds after its last renewal at which a lease expires.
 LEASE_SECONDS = 120
 FIELDS = (
@@ -88,15 +91,22 @@ class Store:
     def _leases(self) -> list[Lease]:
         return [Lease(path) for path in self.directory.glob("*.lease")]
 
-    def _rotate(self) -> None:
+    def _rotate(self, name: str = LOG) -> None:
         with suppress(FileNotFoundError):
-            if (self.directory / LOG).stat().st_size >= LOG_SIZE:
-                (self.directory / LOG).replace(self.directory / f"{LOG}.1")
+            if (self.directory / name).stat().st_size >= (LOG_SIZE if name == LOG else PURGES_SIZE):
+                (self.directory / name).replace(self.directory / f"{name}.1")
+
+    def _write(self, name: str, record: Record) -> None:
+        self._rotate(name)
+        with open(os.open(self.directory / name, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600), "w") as log:
+            log.write(json.dumps(record) + "\n")
+
+    def _read(self, name: str) -> list[Record]:
+        files = [path for path in (self.directory / f"{name}.1", self.directory / name) if path.exists()]
+        return [_parsed(line) for path in files for line in path.read_bytes().splitlines()]
 
     def _append(self, record: Record) -> None:
-        self._rotate()
-        with open(os.open(self.directory / LOG, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600), "w") as log:
-            log.write(json.dumps(cleaned(record)) + "\n")
+        self._write(LOG, cleaned(record))
 
     def acquire(self, record: Record, seconds: int, dead: str = "") -> Lease | None:
         """Take the lock for `seconds`, or return the lease of the run that holds it. `dead` is the id of a run known to have ended."""
@@ -135,13 +145,25 @@ class Store:
         with self._exclusive():
             self._append(record)
 
+    def add_purge(self, run: str, ids: list[str]) -> None:
+        """Record the IDs of the dead letters that a run has purged."""
+        with self._exclusive():
+            self._write(PURGES, {"id": run, "purged": ids})
+
+    def history_with_purges(self) -> list[Record]:
+        """Return all runs, oldest first. A run that has reported the IDs of the dead letters that it purged has them as `purged`."""
+        if not (runs := self.history(sys.maxsize)):
+            return []
+        with self._exclusive():
+            purges = {purge.get("id"): purge for purge in self._read(PURGES)}
+        return [run | purges.get(run["id"], {}) for run in runs]
+
     def history(self, count: int) -> list[Record]:
         """Return the latest `count` runs, including the holder of the lock, oldest first. Damaged lines are skipped."""
         if not self.directory.exists():
             return []
         with self._exclusive():
-            files = [path for path in (self.directory / f"{LOG}.1", self.directory / LOG) if path.exists()]
-            records = [cleaned(_parsed(line)) for path in files for line in path.read_bytes().splitlines()]
+            records = [cleaned(record) for record in self._read(LOG)]
             records += [lease.record | {"outcome": "running" if lease.seconds_left > 0 else "lost"} for lease in self._leases()]
         return latest(records, count)
 

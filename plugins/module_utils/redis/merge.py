@@ -17,12 +17,14 @@ from ..formats import layout
 from ..formats import recovery_rules as rules
 from ..formats.plain_layout import MALFORMED, queue_of_list, task_name
 from .client import Client, RedisError
-from .contents import OWN_PREFIX, PAGE, RESULT, Store, application_of, databases, pages, parsed, scan, set_aside_entry, stores, task_id
+from .contents import OWN_PREFIX, RESULT, Store, application_of, databases, pages, parsed, scan, set_aside_entry, stores, task_id
 
 FINISHED = ("SUCCESS", "FAILURE", "REVOKED")
 PAUSE = re.compile(f"[^:]+:{layout.PAUSE_PREFIX}(.+)".encode(), re.DOTALL)
 #: Characters of the name of a set-aside task (celery_platform/_brokers/redis/message.py, bounded_name).
 NAME_LENGTH = 255
+#: Keys whose existence one round trip checks.
+PAGE = 100
 
 #: An application and a task ID.
 Task = tuple[str, bytes]
@@ -39,6 +41,8 @@ class Selection:
     reschedule: bool = True
     revoked: Mapping[str, Sequence[str]] = field(default_factory=dict)
     purged: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    #: The error for each application whose tasks must not be added, because its workers no longer read Redis.
+    refusals: Mapping[str, str] = field(default_factory=dict)
 
     def includes(self, key: bytes, kind: str = "") -> bool:
         """Return whether a key, which may be a store of this kind, is selected."""
@@ -108,7 +112,7 @@ class Merge:
 
     Raises:
         OSError: if a server does not answer.
-        RedisError: if a server refuses a command, or a key of tasks has another type in the target.
+        RedisError: if a server refuses a command, a key of tasks has another type in the target, or `selection` refuses a task.
     """
 
     def __init__(self, source: Client, target: Client, created: int, selection: Selection) -> None:
@@ -158,7 +162,7 @@ class Merge:
         """Count a task that the target lacks as added or as skipped."""
         store, (application, id_) = entry.store, entry.task
         if store.kind == rules.DEAD_LETTERS:
-            if not self._purged.get(application, set()).isdisjoint((id_, rules.ALL.encode())):
+            if not self._purged.get(application, set()).isdisjoint((id_, entry.field, rules.ALL.encode())):
                 self.skipped[rules.PURGED] += 1
             elif self._state_since_backup(entry) == "SUCCESS":
                 self.skipped[rules.FINISHED] += 1
@@ -172,6 +176,8 @@ class Merge:
             self._add(entry, rules.SCHEDULED if self._is_future(entry) else rules.SET_ASIDE)
 
     def _add(self, entry: Entry, kind: str) -> None:
+        if refusal := self._selection.refusals.get(entry.task[0]):
+            raise RedisError(refusal)
         self._fields.setdefault(entry.store, {})[entry.field] = kind
         self.added[kind] += 1
 

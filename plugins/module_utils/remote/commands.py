@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import json
 import os
 import queue
 import select
@@ -14,7 +15,7 @@ from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from typing import IO, Any
 
-from ..formats.text import TASKS_LINE
+from ..formats.text import PURGED_LINE, TASKS_LINE
 from ..host.audit_log import Store
 
 CHUNK = 65536
@@ -48,6 +49,14 @@ def _recorded(audit: dict[str, Any] | None) -> Iterator[Result]:
     log(**details, outcome=outcome, ended=datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z"))
 
 
+def _record_purge(audit: dict[str, Any] | None, line: str, result: Result) -> None:
+    try:
+        if audit:
+            Store(audit["directory"]).add_purge(audit["record"]["id"], json.loads(line.removeprefix(PURGED_LINE)))
+    except (OSError, ValueError) as error:
+        result["unrecorded"] = str(error)
+
+
 def run(argv: list[str], audit: dict[str, Any] | None = None, input: str = "", emit: Emit | None = None, messages: object = ()) -> Result:
     """Return a command's `rc`, `stdout` and `stderr`. `audit` has the log's `directory`, the `record` and any `unknown_error`.
 
@@ -61,6 +70,9 @@ def run(argv: list[str], audit: dict[str, Any] | None = None, input: str = "", e
         output, lines = threads.submit(process.communicate, input.encode()), []
         with errors:
             for line in errors:
+                if line.startswith(PURGED_LINE.encode()):
+                    _record_purge(audit, line.decode(errors="replace"), result)
+                    continue
                 lines.append(line.decode(errors="replace"))
                 if emit:
                     emit({"line": lines[-1]})

@@ -37,29 +37,58 @@ class History:
         since = datetime.fromtimestamp(taken, UTC).strftime("%Y-%m-%dT%H:%M:%S")
         logs = {host: answer.get("runs", ()) for host, answer in answers.items()}
         self._surviving = {host for host, runs in logs.items() if any(run["started"] < since for run in runs)}
-        self._runs = [run for runs in logs.values() for run in runs if run["started"] >= since and run["outcome"] != "failed"]
+        self._runs = [run for runs in logs.values() for run in runs if run["started"] >= since]
 
     def is_complete(self, hosts: Sequence[str]) -> bool:
         """Return whether the log of each of these hosts reaches back to the backup."""
         return self._surviving.issuperset(hosts)
 
-    def arguments(self, operation: str, application: str) -> Iterator[list[str]]:
-        """Yield the arguments of each run of an on-call operation, as on_call.py records them."""
-        for run in self._runs:
-            # The host appends the affected tasks when the command has ended.
-            typed = run["details"].partition(f". {TASKS_LINE}")[0]
-            name, _, subject = typed.partition(": ")
-            if run["operation"] == operation and name == application:
-                yield [word for word in subject.split() if word != "--yes"]
+    def _runs_of(self, operation: str, application: str) -> list[Facts]:
+        return [run for run in self._runs if run["operation"] == operation and run["details"].startswith(f"{application}: ")]
 
     def targets(self, operation: str, application: str) -> list[str]:
         """Return the task IDs of `revoke`, or the queues of `resume`."""
-        return [words[0] for words in self.arguments(operation, application) if words]
+        return [words[0] for words in map(_arguments, self._runs_of(operation, application)) if words]
 
     def purged(self, application: str) -> list[str]:
-        """Return the IDs of the purged dead letters. The log does not say which letters a filter has selected."""
-        runs = list(self.arguments("dead-letters purge", application))
-        return [rules.ALL] if ["--all"] in runs else [word for words in runs if "--all" not in words for word in words]
+        """Return the IDs of the purged dead letters."""
+        ids = []
+        for run in self._runs_of("dead-letters purge", application):
+            words = _arguments(run)
+            if words == ["--all"]:
+                return [rules.ALL]
+            # The release of an earlier version does not report the IDs.
+            ids += run.get("purged", [] if "--all" in words else words)
+        return ids
+
+
+def _arguments(run: Facts) -> list[str]:
+    """Return the arguments of an on-call operation, as on_call.py records them. A failed run has none."""
+    if run["outcome"] == "failed":
+        return []
+    # The host appends the affected tasks when the command has ended.
+    subject = run["details"].partition(f". {TASKS_LINE}")[0].partition(": ")[2]
+    return [word for word in subject.split() if word != "--yes"]
+
+
+def _refusals(manifest: Facts, on_rabbitmq: Sequence[str], chosen: str) -> dict[str, str]:
+    """Return an error for each selected application that uses RabbitMQ now, and may have used Redis when the backup was taken."""
+    refusals = {}
+    for name in on_rabbitmq:
+        saved_broker = manifest.get("applications", {}).get(name, {}).get("broker", "redis")
+        if saved_broker == "redis" and chosen in ("", name):
+            refusals[name] = (
+                f"{name} now uses RabbitMQ, and its tasks in this backup can only be restored into Redis. Nothing was changed.\n"
+                f"1. Set `celery_broker: redis` for {name}, with a host in the group redis, and run `{command('move-broker')}`.\n"
+                f"2. Repeat the restore. Replay or delete all tasks that `{command('backlog list')}` shows.\n"
+                f"3. Set `celery_broker: rabbitmq`, and run `{command('move-broker')}` again."
+            )
+    return refusals
+
+
+def _may_have_tasks(manifest: Facts, name: str) -> bool:
+    """Return whether a backup has an application's tasks or dead letters. Those of 0.9.0 have no manifest that could tell."""
+    return not manifest or any(count for kind, count in manifest["saved"].get(name, {}).items() if kind != "results")
 
 
 def _master(roles: Mapping[str, Facts]) -> str:
@@ -80,6 +109,7 @@ def plan(
     answers: Mapping[str, Facts],
     groups: Mapping[str, Sequence[str]],
     applications: Sequence[Facts],
+    on_rabbitmq: Sequence[str],
 ) -> dict[str, Any]:
     """Decide what each host restores.
 
@@ -91,6 +121,7 @@ def plan(
         answers: the result of `_data_identity` by host, with the history.
         groups: the inventory's groups.
         applications: the deployment's applications.
+        on_rabbitmq: the names of those that use RabbitMQ.
 
     Returns:
         `redis` and `selection`: the master and the argument of `redis_load`.
@@ -110,12 +141,15 @@ def plan(
     purged = {name: [] if only_letters else history.purged(name) for name in hosts}
     result: dict[str, Any] = {"redis": "", "rabbitmq": "", "jobs": {}, "files": {}, "pauses": {}, "without_history": []}
     result["omitted"] = [] if chosen else [name for name in files if name != REDIS_FILE and name.removesuffix(".jsonl") not in hosts]
+    refusals = _refusals(manifest, on_rabbitmq, chosen)
     if REDIS_FILE in files and groups.get("redis"):
         result["redis"] = _master(roles)
         result["files"][result["redis"]] = [REDIS_FILE]
         result["selection"] = {"application": chosen, "only_dead_letters": only_letters, "reschedule": not is_intact.get("redis")}
-        result["selection"] |= {"revoked": revoked, "purged": purged}
+        result["selection"] |= {"revoked": revoked, "purged": purged, "refusals": refusals}
     elif REDIS_FILE in files:
+        if errors := [error for name, error in refusals.items() if _may_have_tasks(manifest, name)]:
+            raise RefusedError("\n".join(errors))
         result["omitted"].append(REDIS_FILE)
     for application in (one for one in applications if chosen in ("", one["name"])):
         name = application["name"]

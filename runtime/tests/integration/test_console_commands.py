@@ -12,6 +12,7 @@ from celery_platform._brokers.lanes import Lane
 from celery_platform._brokers.pauses.model import Pause
 from celery_platform._brokers.pauses.rabbitmq_store import EXCHANGE
 from celery_platform._brokers.rabbitmq import browsing, held
+from celery_platform._core.text import PURGED_LINE
 from celery_platform._dead_letters.rabbitmq_store import RabbitStore
 from support.shop import SHOP, letter, shop, store_of
 from support.sites import cli, wait_for
@@ -243,6 +244,15 @@ def test_large_dead_letters_are_read_in_small_replies_and_one_id_reads_one(shop,
     assert sent(lambda: next(store.each())) < 3 * size
     assert sent(lambda: cli(shop, "dead-letters", "purge", "7", "--yes")) < 2 * size
     assert len(store.list()) == 19
+
+
+@on_redis
+def test_purge_reports_the_ids_that_its_filters_have_selected(shop):
+    store = store_of(shop.producer())
+    for id, exception in (("a", "KeyError"), ("kept", "OSError"), ("b", "KeyError")):
+        store.add(letter(id, exception=exception))
+
+    assert f'{PURGED_LINE}["a", "b"]' in cli(shop, "dead-letters", "purge", "--all", "--exception=KeyError", "--yes").stderr.splitlines()
 
 
 @on_redis

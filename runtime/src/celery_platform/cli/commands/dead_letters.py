@@ -23,7 +23,7 @@ from celery_platform._core.masking import Mask, masker
 from celery_platform._core.messages import MAX_NAME_LENGTH, shortened
 from celery_platform._core.outcomes import RESULT_NOT_STORED
 from celery_platform._core.spool import Spool
-from celery_platform._core.text import printable
+from celery_platform._core.text import PURGED_LINE, printable
 from celery_platform._dead_letters.model import REASONS, DeadLetter
 from celery_platform._dead_letters.rabbitmq_store import one_reading
 from celery_platform._dead_letters.store import Store
@@ -226,7 +226,10 @@ def purge(ids: tuple[str, ...], stdin: bool, everything: bool, yes: bool, **filt
         selected = _selected(store, ids, everything, filters)
         if selected and not yes:
             confirm(f"Permanently delete {len(selected)} dead letters?")
-        _report("deleted", store.remove([*selected], Progress("Deleted", len(selected)).add), selected, ids, filters["until"])
+        count = store.remove(selected, Progress("Deleted", len(selected)).add)
+        if selected and not sys.stderr.isatty():
+            click.echo(PURGED_LINE + json.dumps([*selected]), err=True)
+        _report("deleted", count, selected, ids, filters["until"])
 
 
 def _report(done: str, count: int, selected: dict[str, str], ids: tuple[str, ...], until: object) -> None:
