@@ -74,6 +74,7 @@ class RevisionSwitch:
         history.switched(started=not is_drained())
         if fallback is not None:
             self.remove_unused_revisions(fallback)
+        upgrades.after_switch(self._revisions.top, self._revisions.running())
         self._revisions.prune_releases(history)
 
     def remove_unused_revisions(self, *kept: str) -> None:
