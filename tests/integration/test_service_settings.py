@@ -142,6 +142,7 @@ def test_ordering_cycle_is_found_through_other_units():
         ('/bin/sh -c "$URL --check"', []),
         ("find . -name *.pyc -exec rm {} ;", []),
         ("find . -exec rm {} ; -print; b", [";"]),
+        ("tag `date` '`quoted`'", ["`"]),
         ("a&&b; c >log 2>&1 | d $OTHER $(date)", ["&&", ";", ">", "2>&", "|", "$(", "$OTHER"]),
     ],
 )

@@ -15,7 +15,7 @@ from ...module_utils.host.text import printable
 OUTPUT_LINES = 40
 QUOTED = re.compile(r"""\\.|"(?:\\.|[^"\\])*"|'[^']*'""", re.DOTALL)
 #: An operator at the start of a word, or a semicolon at its end. Within a word, as in a URL or `celery>=5`, it is meant literally.
-OPERATOR = re.compile(r"(?<!\S)(?:\d?[<>|&]+|\$\()|&&|;(?!\S)")
+OPERATOR = re.compile(r"(?<!\S)(?:\d?[<>|&]+|\$\(|`)|&&|;(?!\S)")
 VARIABLE = re.compile(r"\$\{?([A-Za-z_]\w*)")
 #: The semicolon that ends `find -exec` is an argument of find.
 FIND_TERMINATOR = re.compile(r"(\s-exec(?:dir)?\s[^;]*\s);")
