@@ -26,6 +26,7 @@ FILTERS: dict[str, Callable[..., object]] = {
     "compose_yaml": containers.compose_yaml,
     "portable_pip_options": containers.portable_pip_options,
     "shell_exports": containers.shell_exports,
+    "_with_group_ids": containers.with_group_ids,
     "entries": entries.entries,
     "environment_file": escape.environment_file,
     "erlang_string": escape.erlang_string,

@@ -23,6 +23,16 @@ def test_units_and_celery_exec_name_runc_and_keep_the_sandbox(tmp_path):
         assert "unconfined" not in command
 
 
+def test_host_groups_are_given_by_id(tmp_path):
+    """Podman would look up a name in the image, which lacks the host's groups."""
+    found = {"results": [{"ansible_facts": {"getent_group": {"uploads": ["x", "1234", ""]}}}]}
+    settings = {"celery_app_runtime": "container", "celery_app_image": "registry.example/shop:1", "celery_app_shared_group": "uploads"}
+    site = preflight.site(tmp_path, **settings, **{"__celery_app_groups": found})
+
+    for template in ("common/templates/container.conf.j2", "celery_app/templates/run.j2"):
+        assert re.findall(r"--group-add=(\w+)", site.render(template)) == ["1234"]
+
+
 def test_runc_is_installed_without_crun(tmp_path):
     """Podman prefers crun, so installing it would change the runtime of the host's other containers."""
     packages = container_site(tmp_path).value("__celery_app.packages")

@@ -46,6 +46,16 @@ def volume_options(paths: Iterable[str]) -> list[str]:
     return [f"--volume={path.removesuffix(':ro')}:{path}" for path in dict.fromkeys(paths)]
 
 
+def with_group_ids(options: Iterable[str], lookups: Iterable[dict[str, Any]]) -> list[str]:
+    """Return the options of `podman run` with the IDs of the groups that the module `getent` has found, in place of their names.
+
+    Podman looks up such a name in the image, even if the host's /etc/group is mounted (GetContainerGroups in its pkg/lookup).
+    """
+    entries = [entry for found in lookups for entry in found.get("ansible_facts", {}).get("getent_group", {}).items()]
+    replacements = {f"--group-add={name}": f"--group-add={fields[1]}" for name, fields in entries if fields}
+    return [replacements.get(option, option) for option in options]
+
+
 def compose_yaml(value: Any) -> str:
     """Return a value as YAML in which Compose, which takes a $ for a variable, finds each one as it was."""
     # By way of JSON, since YAML's library knows no types of Ansible's.

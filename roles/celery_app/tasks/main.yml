@@ -40,6 +40,16 @@
   when: celery_app_user not in __site.complete_accounts
   tags: [celery_app, celery_app_install]
 
+# The units of workers and beat need them too.
+- name: Read the IDs of the containers' groups
+  ansible.builtin.getent:
+    database: group
+    key: "{{ item }}"
+    fail_key: false
+  loop: "{{ __celery_app.container_groups if __celery_app.in_container else [] }}"
+  register: __celery_app_groups
+  tags: [celery_app, celery_app_configure, celery_worker, celery_worker_configure, celery_beat, celery_beat_configure]
+
 # A check on a bare host ends here: what follows needs the packages and the user.
 - name: Install the new revision
   when: not ansible_check_mode or __celery_app.deployed

@@ -139,6 +139,12 @@ class Files(Section):
         return not re.search("(^| )--(runtime[= ]|cgroups[= ]disabled)", options)
 
     @derived
+    def container_groups(self) -> list[str]:
+        """The host's groups that a container joins."""
+        key_group = self.settings.text("pki_client_group") if self.model.celery_app.client.tls_key_file else ""
+        return [group for group in (key_group, self.settings.text("celery_app_shared_group")) if group]
+
+    @derived
     def podman_options(self) -> list[str]:
         """The options that give a container the user, network, settings, directories and certificates of a service."""
         client = self.model.celery_app.client
@@ -147,7 +153,6 @@ class Files(Section):
         if client.has_certificate:
             tls_files.append(settings.text("pki_ca_file"))
         volumes = ["/etc/passwd:ro", "/etc/group:ro", self.state, self.logs, *settings.items("celery_app_writable_paths")]
-        groups = [settings.text("pki_client_group") if client.tls_key_file else "", settings.text("celery_app_shared_group")]
         return [
             *(["--runtime=runc"] if self.uses_runc else []),
             *("--read-only", "--cap-drop=all", "--security-opt=no-new-privileges", "--network=host", "--env-host", "--env=HOME"),
@@ -155,7 +160,7 @@ class Files(Section):
             f"--user={settings.text('celery_app_user')}",
             f"--umask={settings.text('celery_app_umask')}",
             *volume_options(volumes + [f"{os.path.dirname(file)}:ro" for file in tls_files if file]),
-            *(f"--group-add={group}" for group in groups if group),
+            *(f"--group-add={group}" for group in self.container_groups),
             # Browsers keep rendered pages in /dev/shm, which Podman limits to 64 MB.
             *(["--shm-size=1g"] if self._allows("browser") else []),
             *settings.items("celery_app_podman_options"),
