@@ -27,7 +27,7 @@
   import_playbook: stages/former_hosts.yml
 
 - name: Check which hosts are reachable
-  hosts: "{{ groups | celery_platform.stack._hosts('celery_platform') }}"
+  hosts: "{{ '!all' if check_settings_without_hosts | default(false) else groups | celery_platform.stack._hosts('celery_platform') }}"
   vars_files: "{{ lookup('celery_platform') }}"
   strategy: linear
   gather_facts: false
@@ -93,8 +93,17 @@
       when: __invalid | length > 0
       run_once: true
 
-- name: Check the application source and the stored data
-  hosts: "{{ groups | celery_platform.stack._hosts('celery_platform') }}"
+    - name: Create the application archive
+      ansible.builtin.import_role:
+        name: celery_platform.stack.celery_app
+        tasks_from: pack.yml
+      when:
+        - ('celery_worker' in group_names or 'celery_beat' in group_names)
+        - __site.deploys_application and not __celery_app.keeps_release
+
+# Ansible starts a process for each task and host even to skip it, so a run without hosts skips the whole play.
+- name: Check new hosts and the stored data
+  hosts: "{{ '!all' if check_settings_without_hosts | default(false) else groups | celery_platform.stack._hosts('celery_platform') }}"
   vars_files: "{{ lookup('celery_platform') }}"
   strategy: linear
   gather_facts: false
@@ -107,24 +116,13 @@
 
     - name: Check that --limit suits a new host
       ansible.builtin.include_tasks: {file: tasks/guard_limit.yml, apply: {tags: [always]}}
-      when:
-        - ansible_limit is defined and not check_settings_without_hosts | default(false)
-        - __firewall.excluded_brokers | length > 0
-
-    - name: Create the application archive
-      ansible.builtin.import_role:
-        name: celery_platform.stack.celery_app
-        tasks_from: pack.yml
-      when:
-        - ('celery_worker' in group_names or 'celery_beat' in group_names)
-        - __site.deploys_application and not __celery_app.keeps_release
+      when: ansible_limit is defined and __firewall.excluded_brokers | length > 0
 
     - name: Read the deployed and the new settings
       ansible.builtin.set_fact:
         __stored_revisions:
           applications: "{{ __probe.applications }}"
           wanted: "{{ {celery_app_name: site_app_storage} if 'celery_worker' in group_names or 'celery_beat' in group_names else {} }}"
-      when: not check_settings_without_hosts | default(false)
 
     - name: Check the stored data
       ansible.builtin.import_tasks: tasks/guard_stored_data.yml
@@ -134,4 +132,4 @@
       celery_platform.stack._deployment:
         step: claim
       become: true
-      when: __lock_wanted | default(not check_settings_without_hosts | default(false))
+      when: __lock_wanted | default(true)

@@ -1,5 +1,4 @@
-#!/usr/bin/python
-"""Ansible module `celery_release`: pack an application for its hosts, reproducibly. Runs on the controller."""
+"""Documentation of the action plugin `celery_release`."""
 
 from __future__ import annotations
 
@@ -191,67 +190,3 @@ required_python:
       description: For each compiled package in uv.lock that is always required, specifiers for the Python versions that have a wheel.
       type: dict
 """
-
-import dataclasses
-import os
-from pathlib import Path
-from typing import Any
-
-from ansible.module_utils.basic import AnsibleModule
-
-from ..module_utils.host.private_environment import take_environment
-from ..module_utils.sources.copies import prepare_copy
-from ..module_utils.sources.dependencies import Package
-from ..module_utils.sources.packing import PackingError, Request, pack_release
-
-PATHS = ("source", "requirements", "runtime", "dest")
-TEXTS = ("subdirectory", "member", "state", "group", "build_id")
-LISTS = ("exclude", "include", "python_path", "extras", "groups", "vendor", "state_paths", "build_commands", "build_packages")
-ARGUMENTS: dict[str, dict[str, Any]] = {
-    **{name: {"type": "path", "required": True} for name in PATHS},
-    **{name: {"type": "str", "default": ""} for name in TEXTS},
-    **{name: {"type": "list", "elements": "str", "default": []} for name in LISTS},
-    "private": {"type": "list", "elements": "path", "default": []},
-    "install": {"type": "bool", "default": True},
-    "environment": {"type": "dict", "default": {}, "no_log": True},
-    "repository": {"type": "str", "default": "", "no_log": True},
-    "version": {"type": "str", "default": "HEAD"},
-    "package": {
-        "type": "dict",
-        "options": {
-            "requirements": {"type": "list", "elements": "str", "required": True},
-            "pins": {"type": "path", "required": True},
-            "python": {"type": "str", "default": ""},
-        },
-    },
-}
-COPY = {"type": "dict", "options": {"archive": {"type": "path", "required": True}, "id": {"type": "str", "required": True}}}
-
-
-def request_of(module: AnsibleModule) -> Request:
-    """Return the module's options, and keep the secrets among them out of its result."""
-    options = {name: module.params[name] for name in ARGUMENTS}
-    options["environment"] = take_environment(module, repository=options["repository"])
-    for name in PATHS:
-        options[name] = Path(os.path.abspath(options[name]))
-    package = options["package"]
-    if package:
-        options["package"] = Package(package["requirements"], Path(package["pins"]), package["python"])
-    return Request(**options)
-
-
-def main() -> None:
-    """Run the module."""
-    module = AnsibleModule(argument_spec=ARGUMENTS | {"copy": COPY}, supports_check_mode=True)
-    try:
-        if copy := module.params["copy"]:
-            release = prepare_copy(Path(copy["archive"]), copy["id"], request_of(module), module.warn)
-        else:
-            release = pack_release(request_of(module), module.warn, check_mode=module.check_mode)
-    except PackingError as error:
-        module.fail_json(msg=str(error))
-    module.exit_json(changed=False, **dataclasses.asdict(release))
-
-
-if __name__ == "__main__":
-    main()

@@ -57,6 +57,15 @@ from typing import Any
 
 from ansible.template import trust_as_template
 
+from .ansible_internals import origin_of
+
+
+def template_from(source: object, text: str) -> str:
+    """Return a template that was built from a text of a rules file. It keeps that origin, so the controller's cache stores its code."""
+    origin = origin_of(source)
+    template: str = trust_as_template(origin.tag(text) if origin else text)
+    return template
+
 
 def expanded(rule: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return a rule with `that` and `allowed`, which `range` or `found` may imply.
@@ -68,12 +77,12 @@ def expanded(rule: Mapping[str, Any]) -> Mapping[str, Any]:
         if rule.keys() & {"that", "found"}:
             raise ValueError(f"The rule for {rule['variable']} combines `range` with `that` or `found`. Write two rules.")
         implied = _range_rule(rule["variable"], *rule["range"])
-        rule = {**{key: trust_as_template(text) for key, text in implied.items()}, **rule, "variable": implied["variable"]}
+        rule = {**{key: template_from(rule["variable"], text) for key, text in implied.items()}, **rule, "variable": implied["variable"]}
     if "that" in rule:
         return rule
     if "found" not in rule:
         raise ValueError(f"The rule for {rule['variable']} has no condition. Add `that`, `found` or `range`.")
-    return {**rule, "that": trust_as_template(f"({rule['found']}) | length == 0")}
+    return {**rule, "that": template_from(rule["found"], f"({rule['found']}) | length == 0")}
 
 
 def _range_rule(name: str, low: float | None, high: float | None) -> dict[str, str]:

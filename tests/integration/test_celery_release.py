@@ -661,6 +661,20 @@ def test_an_extra_index_without_hashes_is_warned_of(tmp_path: Path) -> None:
     assert told[0].startswith("requirements.txt:1 adds an extra index")
 
 
+def test_action_uses_the_plays_environment_and_masks_secrets(tmp_path: Path, source: Path, runtime: Path) -> None:
+    (source / "requirements.txt").write_text("celery==5.7.0\n-r ${MORE}\n")
+    arguments = {"source": str(source), "requirements": str(source / "requirements.txt"), "runtime": str(runtime), "dest": "cache"}
+    task = {"celery_platform.stack.celery_release": arguments | {"environment": {"INDEX_TOKEN": "s3cr3t"}}}
+    play = {"hosts": "localhost", "gather_facts": False, "environment": {"MORE": "missing-s3cr3t.txt"}, "tasks": [task]}
+    (tmp_path / "play.yml").write_text(json.dumps([play]))
+
+    done = subprocess.run([Path(sys.executable).with_name("ansible-playbook"), tmp_path / "play.yml"], cwd=REPOSITORY, capture_output=True)
+
+    assert done.returncode
+    assert b"missing-********.txt" in done.stdout
+    assert (tmp_path / "cache").is_dir()
+
+
 def test_the_module_says_that_the_source_is_missing(tmp_path: Path, runtime: Path) -> None:
     arguments = {"source": "/no/such/source", "requirements": "requirements.txt", "runtime": str(runtime), "dest": str(tmp_path / "cache")}
 

@@ -8,10 +8,10 @@ import tarfile
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds import release_reuse
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.application import release
 
 from support import REPOSITORY
 from support.build_site import BACKEND, UV, borrow_pip, offline_site, project, write
-from support.modules import module_command
 from support.targets import only_in_test_all
 
 PROJECT = """
@@ -49,8 +49,7 @@ def site(tmp_path, monkeypatch):
 
 def pack(site, requirements, runtime=None, **options):
     paths = {"source": site.source, "requirements": site.source / requirements, "runtime": runtime or site.runtime, "dest": site.folder}
-    arguments = json.dumps({"ANSIBLE_MODULE_ARGS": {name: str(path) for name, path in paths.items()} | options})
-    return json.loads(subprocess.run(module_command("celery_release"), input=arguments, capture_output=True, text=True).stdout)
+    return release.pack({name: str(path) for name, path in paths.items()} | options)
 
 
 def build(site, packed):

@@ -283,7 +283,7 @@ def test_undrain_requires_the_release_of_the_fleet(others, refusal):
     [(False, "", True), pytest.param(True, "", False, marks=pytest.mark.slow), pytest.param(False, "aaa", False, marks=pytest.mark.slow)],
 )
 def test_limit_is_refused_if_the_broker_does_not_admit_a_new_host(tmp_path, is_listening, release, is_refused):
-    (play,) = (one for one in yaml.safe_load((REPOSITORY / "playbooks/preflight.yml").read_text()) if "source" in one["name"])
+    (play,) = (one for one in yaml.safe_load((REPOSITORY / "playbooks/preflight.yml").read_text()) if "new hosts" in one["name"])
     (guard,) = (task for task in play["tasks"] if "--limit" in task["name"])
     (tmp_path / "tasks").symlink_to(REPOSITORY / "playbooks/tasks")
     worker = {"__common_probe": probe(release), "__site_identity": {"record": {"names": ["app1"]}}, "ansible_host": "127.0.0.2"}

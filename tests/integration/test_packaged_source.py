@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import json
-import subprocess
 import tarfile
 
 import pytest
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.application import release
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.application.sources import application_source, packaged_source
 
 from support import preflight
 from support.build_site import offline_site
-from support.modules import module_command
 
 
 @pytest.fixture
@@ -26,11 +25,10 @@ def site(tmp_path, monkeypatch):
     return site
 
 
-def pack(site, source, *pythons, **options):
+def pack(site, source, *pythons, check_mode=False, **options):
     arguments = {"source": source, "requirements": "unused", "runtime": str(site.runtime), "dest": str(site.folder / "cache")}
     arguments |= {"package": packaged_source(source, str(site.pins), pythons), "state_paths": ["data"], "state": "/state"} | options
-    text = json.dumps({"ANSIBLE_MODULE_ARGS": arguments})
-    return json.loads(subprocess.run(module_command("celery_release"), input=text, capture_output=True, text=True).stdout)
+    return release.pack(arguments, check_mode=check_mode)
 
 
 def versions(site):
@@ -38,7 +36,7 @@ def versions(site):
 
 
 def test_requirement_is_pinned_once(site):
-    preview = pack(site, "talks==1.0", "3.13.5", _ansible_check_mode=True)
+    preview = pack(site, "talks==1.0", "3.13.5", check_mode=True)
     assert not site.pins.exists()
 
     first = pack(site, "talks==1.0", "3.13.5")

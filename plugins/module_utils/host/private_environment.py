@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
@@ -14,20 +15,23 @@ LOGIN = re.compile(r"://(?:git|[^/\s]*)@")
 SECRET = re.compile(r"pass|pwd|token|secret|key|auth|credential|(^|_)(pw|pat)(_|$)", re.IGNORECASE)
 
 
-def take_environment(module: AnsibleModule, **others: str) -> dict[str, Any]:
-    """Return the module's option `environment`, and keep its values out of the module's result.
+def secret_values(variables: Mapping[str, Any]) -> set[str]:
+    """Return the addresses with a login, and the values of the variables that are named like secrets."""
+    texts = {name: str(value) for name, value in variables.items() if value not in (None, "")}
+    return {value for name, value in texts.items() if LOGIN.search(value) or SECRET.search(name)}
 
-    Addresses with a login, and the values of variables that are named like secrets, are struck out wherever they stand. The option must be
-    `no_log`, which keeps it out of the host's log; but that alone would strike out every value, and a 1 or a folder may be a part of
-    anything.
 
-    Args:
-        module: the module.
-        others: further values to look at, by name.
+def as_variables(environment: Mapping[str, Any]) -> dict[str, str]:
+    """Return an environment with strings as values. YAML gives numbers and booleans, as in `PIP_RETRIES: 1`."""
+    return {name: "" if value is None else str(value) for name, value in environment.items()}
+
+
+def take_environment(module: AnsibleModule) -> dict[str, str]:
+    """Return the module's option `environment`, and keep its `secret_values` out of the module's result.
+
+    The option must be `no_log`, which keeps it out of the host's log. That alone would mask every value, even a 1 or a directory's name.
     """
     environment: dict[str, Any] = module.params["environment"]
     module.params["environment"] = sorted(environment)
-    named = {name: str(value) for name, value in {**environment, **others}.items() if value not in (None, "")}
-    module.no_log_values = {value for name, value in named.items() if LOGIN.search(value) or SECRET.search(name)}
-    # YAML gives numbers and booleans, as in `PIP_RETRIES: 1`.
-    return {name: "" if value is None else str(value) for name, value in environment.items()}
+    module.no_log_values = secret_values(environment)
+    return as_variables(environment)

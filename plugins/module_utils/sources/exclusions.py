@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import functools
+import itertools
 import os
 import re
 from collections.abc import Collection, Iterable, Iterator
-from fnmatch import fnmatch
+from fnmatch import translate
 from pathlib import Path, PurePath
 
 from ..host.generated import HEADER
@@ -34,17 +36,28 @@ SETTINGS_SUFFIXES = (".py", ".cfg", ".conf", ".ini", ".toml", ".yaml", ".yml")
 TOOL_FILES = ("*compose.override.y*ml", "poetry.toml", "_version.py")
 #: Bytes of a file that are searched.
 HEAD = 65536
+#: A regular expression that never matches.
+NOTHING = "(?!)"
 
 
 def is_excluded(name: PurePath, patterns: Iterable[str]) -> bool:
     """Return whether a relative path matches. A pattern with a slash starts at the top; any other matches a name at every level."""
-    for pattern in patterns:
-        if "/" in pattern:
-            if any(fnmatch(str(path), pattern.removeprefix("./").strip("/")) for path in (name, *name.parents[:-1])):
-                return True
-        elif any(fnmatch(part, pattern) for part in name.parts):
-            return True
-    return False
+    paths, parts = _compiled(tuple(patterns))
+    if any(map(parts.match, name.parts)):
+        return True
+    return any(map(paths.match, itertools.accumulate(name.parts, os.path.join)))
+
+
+@functools.cache
+def _compiled(patterns: tuple[str, ...]) -> tuple[re.Pattern[str], re.Pattern[str]]:
+    """Return one expression for the patterns with a slash, and one for the others."""
+    paths = [pattern.removeprefix("./").strip("/") for pattern in patterns if "/" in pattern]
+    parts = [pattern for pattern in patterns if "/" not in pattern]
+    return _any_of(paths), _any_of(parts)
+
+
+def _any_of(patterns: Iterable[str]) -> re.Pattern[str]:
+    return re.compile("|".join(map(translate, patterns)) or NOTHING)
 
 
 def nested_python_warnings(names: Collection[PurePath], patterns: Collection[str]) -> Iterator[str]:

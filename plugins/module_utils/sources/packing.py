@@ -38,7 +38,7 @@ class PackingError(Exception):
 
 @dataclass(frozen=True)
 class Request:
-    """The options of the module `celery_release`, which describes them. Paths are absolute."""
+    """The options of the action `celery_release`, which describes them. Paths are absolute."""
 
     source: Path
     requirements: Path
@@ -68,7 +68,7 @@ class Request:
 
 @dataclass(frozen=True)
 class PackedRelease:
-    """The result of the module `celery_release`, which describes it."""
+    """The result of the action `celery_release`, which describes it."""
 
     id: str
     commit: str

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import fnmatch
+import functools
 import os
 import tempfile
 from collections.abc import Iterable, Iterator, Sequence
@@ -47,14 +48,19 @@ def files_of(folder: Path, exclude: Sequence[str], top: Path | None = None) -> I
     if not folder.is_dir():
         raise FileNotFoundError(f"the directory {folder} does not exist")
     top = top or folder
+    below_top = folder.relative_to(top)
+
+    @functools.cache
+    def is_linked(directory: str) -> bool:
+        return bool(directory) and ((folder / directory).is_symlink() or is_linked(os.path.dirname(directory)))
+
     for name in sorted(names_of(folder), key=lambda name: name.split("/")):
-        path = folder / name
-        if exclusions.is_excluded(path.relative_to(top), exclude):
+        if exclusions.is_excluded(below_top / name, exclude):
             continue
         # A link to another place may have replaced a tracked directory.
-        directories = path.parents[: len(Path(name).parts) - 1]
-        if any(directory.is_symlink() for directory in directories):
+        if is_linked(os.path.dirname(name.rstrip("/"))):
             continue
+        path = folder / name
         if not name.endswith("/"):
             if path.is_file() or path.is_symlink():
                 yield path

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
 from ansible.errors import AnsibleError
+from ansible.parsing.dataloader import DataLoader
 from ansible.template import trust_as_template
 
 from ..paths import ROLES
-from ..rules import expanded
+from ..rules import expanded, template_from
 from ..setting_types import SECRET_NAME
 from .report import Report
 from .variables import HostVariables, names_in
@@ -19,11 +21,16 @@ from .variables import HostVariables, names_in
 Rule = Mapping[str, Any]
 
 
-def load_rules(loader: Any, role: str) -> dict[str, Any]:
+@functools.cache
+def load_rules(role: str) -> dict[str, Any]:
     """Return a role's meta/rules.yml. Its `rules` end with those for the variables that hold an environment."""
-    content = loader.load_from_file(str(ROLES / role / "meta" / "rules.yml"), trusted_as_template=True)
-    shared = loader.load_from_file(str(ROLES / "site" / "meta" / "environments.yml"))
-    return {**content, "rules": [*content.get("rules", []), *_environment_rules(content, shared)]}
+    content = _read(role, "rules.yml")
+    return {**content, "rules": [*content.get("rules", []), *_environment_rules(content, _read("site", "environments.yml"))]}
+
+
+@functools.cache
+def _read(role: str, name: str) -> Any:
+    return DataLoader().load_from_file(str(ROLES / role / "meta" / name), trusted_as_template=True)
 
 
 def _environment_rules(content: Mapping[str, Any], shared: Mapping[str, list[Rule]]) -> Iterator[Rule]:
@@ -31,7 +38,7 @@ def _environment_rules(content: Mapping[str, Any], shared: Mapping[str, list[Rul
         for entry in content.get(kind, []):
             name, expression = entry if isinstance(entry, list) else (entry, entry)
             for rule in rules:
-                templates = {key: trust_as_template(text.replace("ENVIRONMENT", expression)) for key, text in rule.items()}
+                templates = {key: template_from(text, text.replace("ENVIRONMENT", expression)) for key, text in rule.items()}
                 yield {"variable": name, **templates}
 
 

@@ -13,13 +13,13 @@ from types import ModuleType
 from typing import Any
 
 from ansible.errors import AnsibleError
-from ansible.template import trust_as_template
 
 from ..model.connections import Client
 from ..model.deployment import SECTIONS
 from ..model.section import attributes
 from ..model_inputs import REFERENCE
 from ..paths import ROOT
+from ..rules import template_from
 from ..variable_names import all_options
 from .report import Report, allowed_values
 from .variables import HostVariables
@@ -57,7 +57,8 @@ def model_layer(layer: str) -> dict[str, tuple[str, str]]:
     client = attributes(SECTIONS[section])[attribute]
     if not issubclass(client, Client):
         raise TypeError(f"__{section} has no settings for the runtime package")
-    return {name: (trust_as_template(f"{{{{ __{section}.{name} }}}}"), variable) for name, variable in client.ORIGINS[attribute].items()}
+    origins = client.ORIGINS[attribute]
+    return {name: (template_from(layer, f"{{{{ __{section}.{name} }}}}"), variable) for name, variable in origins.items()}
 
 
 class RuntimeCheck:

@@ -2,30 +2,54 @@
 
 from __future__ import annotations
 
+import multiprocessing
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import Any
 
+from ansible.errors import AnsibleError
+from ansible.plugins.loader import filter_loader, lookup_loader
+
+from ..paths import ROLES
+from ..role_variables import with_role_variables
+from ..variable_names import all_options
 from . import machines, names, playbook_paths, values
 from .report import Report
 from .role_rules import Rule, RuleCheck, load_rules
-from .runtime_settings import RuntimeCheck
+from .runtime_settings import RuntimeCheck, runtime
 from .variables import HostVariables
 
 
-def check_host(roles: Sequence[str], variables: HostVariables, report: Report, loader: Any, rules: Sequence[Rule] | None = None) -> None:
+def preload() -> None:
+    """Load the files and plugins that the checks of all hosts share, so that Ansible's workers inherit them from its main process."""
+    if multiprocessing.parent_process() is not None:
+        return
+    roles = [path.parents[1].name for path in ROLES.glob("*/meta/rules.yml")]
+    for role in roles:
+        load_rules(role)
+    with_role_variables({}, roles)
+    all_options()
+    runtime()
+    lookup_loader.get("ansible.builtin.env")
+    # Only the role pki needs this collection, and reports it if it is missing.
+    with suppress(AnsibleError, KeyError):
+        filter_loader.get("community.crypto.x509_certificate_info")
+
+
+def check_host(roles: Sequence[str], variables: HostVariables, report: Report, rules: Sequence[Rule] | None = None) -> None:
     """Add the findings for a host and its roles to the report. If `rules` are given, they replace the roles' own."""
     values.check_inventory_types(roles, variables, report)
     playbook_paths.check_playbook_paths(variables, report)
     machines.check_host_name(variables.host, report)
     machines.check_disks(variables, report)
-    RuleCheck({}, variables, report).run(load_rules(loader, "site"))
+    RuleCheck({}, variables, report).run(load_rules("site"))
     # In a user's own play, the roles need no groups.
     if variables.raw.get("check_settings_collect"):
         names.check_idle_settings(variables, report)
     names.check_unknown_names(variables, report)
 
     for role in roles:
-        content = load_rules(loader, role) if rules is None else {"rules": rules}
+        content = load_rules(role) if rules is None else {"rules": rules}
         _check_role(role, content, variables, report)
     if rules is None:
         names.check_foreign_variables(roles, variables, report)

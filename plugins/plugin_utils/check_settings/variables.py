@@ -19,6 +19,7 @@ from ..variable_names import all_options
 #: The groups whose hosts monitor applications, and the groups whose hosts run one.
 MONITORING_GROUPS = {"celery_flower", "monitoring"}
 APPLICATION_GROUPS = {"celery_worker", "celery_beat", "celery_producer"}
+PARSER = jinja2.Environment(autoescape=True)
 
 
 def names_in(value: Any) -> set[str]:
@@ -35,7 +36,7 @@ def names_in(value: Any) -> set[str]:
 @functools.cache
 def _names_in_template(text: str) -> frozenset[str]:
     try:
-        template = jinja2.Environment(autoescape=True).parse(text)
+        template = PARSER.parse(text)
     except jinja2.TemplateSyntaxError:
         return frozenset()
     names = {node.name for node in template.find_all(jinja2.nodes.Name)}

@@ -25,6 +25,8 @@ class Section:
 
 
 S = TypeVar("S", bound=Section)
+#: The results of `attributes`, which Jinja needs at each reference. mypy rejects functools.cache for the class of a frozen dataclass.
+_attributes: dict[type[Section], Mapping[str, type[Section]]] = {}
 
 
 class part(Generic[S]):
@@ -69,6 +71,12 @@ def attributes(kind: type[Section]) -> Mapping[str, type[Section]]:
     Raises:
         TypeError: if two of the classes have the same name, under which their values would be cached.
     """
+    if kind not in _attributes:
+        _attributes[kind] = _find_attributes(kind)
+    return _attributes[kind]
+
+
+def _find_attributes(kind: type[Section]) -> Mapping[str, type[Section]]:
     members = {name: value for base in reversed(kind.__mro__) for name, value in vars(base).items()}
     found: dict[str, type[Section]] = {}
     for name, member in members.items():

@@ -33,13 +33,8 @@
     build_packages: "{{ celery_app_build_packages }}"
     vendor: "{{ __celery_app.python_targets if celery_app_vendor else [] }}"
     environment: "{{ celery_app_build_environment }}"
-  delegate_to: localhost
-  become: false
   register: __celery_app_pack
   vars:
-    ansible_become: false
-    ansible_pipelining: true
-    ansible_python_interpreter: "{{ ansible_playbook_python }}"
     __is_package: "{{ (celery_app_source | string | celery_platform.stack.application_source).requirements | length > 0 }}"
     # The project's own requirements.txt lists the controller's packages.
     __pins: "{{ (__own_pins if celery_app_requirements == 'requirements.txt' else celery_app_requirements)

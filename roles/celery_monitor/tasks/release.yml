@@ -8,13 +8,8 @@
     dest: "{{ celery_app_build_directory }}"
     vendor: "{{ __site.python_targets if celery_app_vendor else [] }}"
     environment: "{{ celery_app_build_environment }}"
-  delegate_to: localhost
-  become: false
   run_once: true
   register: __celery_monitor_packed
-  vars:
-    ansible_become: false
-    ansible_python_interpreter: "{{ ansible_playbook_python }}"
 
 # Celery, Flower and the client for Prometheus, with the runtime package.
 - name: Install the release and switch to it
