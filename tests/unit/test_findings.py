@@ -2,6 +2,7 @@
 
 import json
 import re
+from types import SimpleNamespace
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.formats.receivers import Receiver
@@ -19,8 +20,9 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.health.findi
 )
 from ansible_collections.celery_platform.stack.plugins.module_utils.health.notifications import Tracker
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.registry import OPERATIONS
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.status_expectations import Duty, Expectations
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.status import causes, output
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.status.clusters import Brokers, Group
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.status.clusters import Brokers, Group, check_redundancy
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.status.hosts import HostState
 
 FULL = Finding("HostDiskFull", "app1", "the disk is full")
@@ -135,6 +137,41 @@ def test_rabbitmq_cluster(view, expected, survives):
 @pytest.mark.parametrize(("consumers", "survives"), [(3, True), (2, True), (1, False), (None, None)])
 def test_running_worker_counts_only_if_it_consumes(consumers, survives):
     assert Group("queue mail", [False, True, True]).with_consumers(2, consumers).survives is survives
+
+
+def brokers_of(redis=0, sentinels=0, rabbitmq=0):
+    serving = HostState("a", health={"facts": {kind: {"serves": True} for kind in ("redis", "sentinel", "rabbitmq")}})
+    return Brokers([serving] * redis, [serving] * sentinels, [serving] * rabbitmq, quorum=2)
+
+
+@pytest.mark.parametrize(
+    ("brokers", "workers", "beats", "statement"),
+    [
+        (brokers_of(redis=1), "ab", "ab", "It would not survive the loss of one more host (Redis)."),
+        (brokers_of(redis=2), "ab", "ab", "It would not survive the loss of one more host (Redis)."),
+        (brokers_of(redis=1, rabbitmq=3), "ab", "ab", "It would not survive the loss of one more host (Redis)."),
+        (brokers_of(3, 3, rabbitmq=1), "ab", "ab", "It would not survive the loss of one more host (RabbitMQ)."),
+        (brokers_of(3, 3, rabbitmq=2), "ab", "ab", "It would not survive the loss of one more host (RabbitMQ)."),
+        (brokers_of(3, 3), "ab", "a", "It would not survive the loss of one more host (beat)."),
+        (brokers_of(3, 3), "a", "ab", "It would not survive the loss of one more host (1 queue)."),
+        (brokers_of(3, 3, 3), "ab", "ab", "It would survive the loss of one more host (Redis, Sentinel, RabbitMQ, 1 queue, beat)."),
+        (brokers_of(), "ab", "", "It would survive the loss of one more host (1 queue)."),
+        (brokers_of(redis=1), "a", "a", ""),
+    ],
+)
+def test_statement_on_losing_a_host_covers_single_services(brokers, workers, beats, statement):
+    def duty(host, queue):
+        return Duty("shop", queue, HostState(host, {"services": [{"name": "unit", "state": "running"}]}), "unit")
+
+    class Layout(Expectations):
+        def application(self, _):
+            return SimpleNamespace(label="", consumers={"mail": len(workers)})
+
+    layout = Layout(None, {})
+    vars(layout).update(brokers=brokers, _duties=[duty(host, "mail") for host in workers] + [duty(host, "") for host in beats])
+    groups = layout.groups([{"name": "mail", "consumers": len(workers)}])
+
+    assert output.document([], [*check_redundancy(groups)], groups, {})["summary"] == f"Healthy. {statement}".strip()
 
 
 def test_mounts_of_one_device_are_relayed_once():

@@ -34,7 +34,7 @@ def in_redis(server: dict[str, Any], new: str = "") -> str | None:
 
 def in_rabbitmq(rabbit: Rabbit, new: str = "") -> str:
     """Return the ID, after storing `new` if given; '' if there is none. Raises RabbitError."""
-    for line in rabbit("eval", script(programs.GLOBAL_PARAMETER, Name=RABBITMQ_PARAMETER, Value=new)).splitlines():
+    for line in rabbit("eval", script(programs.READ_GLOBAL, programs.GLOBAL_PARAMETER, Name=RABBITMQ_PARAMETER, Value=new)).splitlines():
         if line.startswith("value"):
             return line.removeprefix("value").strip()
     raise RabbitError(f"{rabbit.node} did not print the ID of its data")

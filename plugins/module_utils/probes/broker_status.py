@@ -7,6 +7,7 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..backups.data_identity import RABBITMQ_PARAMETER
 from ..health import rabbitmq, redis
 from ..rabbitmq import programs
 from ..rabbitmq.cli import Rabbit, RabbitError
@@ -31,7 +32,8 @@ def read_node(module: AnsibleModule, node: str) -> rabbitmq.Node:
         raise ConnectionError("rabbitmqctl is not installed")
     try:
         # Each command starts an Erlang VM, so one program collects everything.
-        summary = json.loads(Rabbit(module, node)("eval", script(programs.NODE_SUMMARY)).splitlines()[0])
+        program = script(programs.READ_GLOBAL, programs.NODE_SUMMARY, DataId=RABBITMQ_PARAMETER)
+        summary = json.loads(Rabbit(module, node)("eval", program).splitlines()[0])
     except RabbitError as error:
         # rabbitmqctl prints an exception on the line after "Error:".
         raise ConnectionError(str(error).replace("Error:\n", "Error: ").splitlines()[0]) from error

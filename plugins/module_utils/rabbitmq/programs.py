@@ -96,8 +96,13 @@ EXCHANGE_CREATORS = r"""
  || {VHost, Name} <- Keys]
 """
 
+#: Defines Global, which returns the value of a global parameter; an empty binary if it is not set.
+READ_GLOBAL = r"""
+Global = fun(Key) -> case rabbit_runtime_parameters:value_global(binary_to_atom(Key)) of not_found -> <<>>; Found -> Found end end
+"""
+
 #: Prints one line of JSON with the fields of `Node` and `Cluster` in health/rabbitmq.py. The object is empty if RabbitMQ is stopped.
-#: Later versions have renamed the functions that list the members.
+#: Later versions have renamed the functions that list the members. Needs READ_GLOBAL, and the name of the data's ID in DataId.
 NODE_SUMMARY = r"""
 Nodes = fun(New, Old) ->
     apply(rabbit_nodes, case erlang:function_exported(rabbit_nodes, New, 0) of true -> New; false -> Old end, []) end,
@@ -117,6 +122,7 @@ Summary = fun() ->
     at_risk => length([Queue || Queue <- Quorum, IsAtRisk(Replicas(Queue))]),
     stopped_replicas => length([Queue || Queue <- Quorum, lists:member(node(), Replicas(Queue)),
                                 {Server, _} <- [amqqueue:get_pid(Queue)], whereis(Server) =:= undefined]),
+    data_id => Global(DataId),
     stalled => persistent_term:get(celery_platform_stalled, 0),
     memory => case vm_memory_monitor:get_memory_use(ratio) of Ratio when is_number(Ratio) -> Ratio; _ -> 1 end,
     alarms => lists:usort([Resource || {{resource_limit, Resource, _}, _} <- rabbit_alarm:get_alarms()])} end,
@@ -278,11 +284,11 @@ Save = fun(Name, Message) ->
 done
 """
 
-#: Sets the global parameter Name to Value unless that is empty, and prints its value.
+#: Sets the global parameter Name to Value unless that is empty, and prints its value. Needs READ_GLOBAL.
 GLOBAL_PARAMETER = r"""
 Value =:= <<>> orelse (ok = rabbit_runtime_parameters:set_global(binary_to_atom(Name), Value, <<"celery-platform">>)) =:= ok,
 true = rabbit:is_running(),
-io:format("value ~s~n", [case rabbit_runtime_parameters:value_global(binary_to_atom(Name)) of not_found -> <<>>; Found -> Found end])
+io:format("value ~s~n", [Global(Name)])
 """
 
 #: Prints a line `queue` for each task queue, and a line `message` for each message that was read. Fields are in base64.

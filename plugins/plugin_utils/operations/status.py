@@ -65,19 +65,18 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
         if rows and _lacks_tasks(fleet, host, parse_answer(result["stdout"])):
             text = f"{name} has no tasks, so its workers store each task as a dead letter. Make the application import its task modules"
             findings.append(Finding("CeleryTasksMissing", "", text, name))
-    redundant = expectations.redundant_groups(queues)
-    findings += [*check_releases(running_releases(states)), *_failures(answers), *check_redundancy(redundant)]
+    parts = expectations.groups(queues)
+    findings += [*check_releases(running_releases(states)), *_failures(answers), *check_redundancy(parts)]
     if first.settings.flag("site_previous_secrets"):
         findings.append(Finding("RotationInterrupted", "", f"A secret rotation was interrupted. Run `{command('rotate')}` to finish it."))
     findings += [Finding("RedisBackupOverdue", "", text) for text in backups["problems"]]
-    identities = {host: results["data identity"] for host, results in answers.items() if "data identity" in results}
-    lost = data_identity.lost_brokers(identities, fleet.deployment["record"])
+    lost = data_identity.lost_brokers(_identities(answers), fleet.deployment["record"])
     findings += [Finding("DataLost", "", data_identity.loss_text(broker), broker) for broker in lost]
     findings += [Finding("TasksStranded", "", one["text"], one["text"], unknown=one.get("unknown", False)) for one in unread]
     findings += [Finding("TasksStranded", "", text, text) for text in _unmigrated(fleet, answers)]
     findings = [finding for finding in distinct(findings) if not expectations.ignores(finding)]
 
-    status = output.document(states, findings, redundant, causes.attribute(findings, groups))
+    status = output.document(states, findings, parts, causes.attribute(findings, groups))
     status |= {"queues": queues, "backups": backups["files"], "deployment": fleet.deployment["id"]}
     notes = [backups["summary"]]
     # Only RabbitMQ reports no number of scheduled tasks.
@@ -103,9 +102,12 @@ def _module(name: str, /, **arguments: Any) -> Call:
     return Call(name, as_data(arguments), is_module=True)
 
 
+def _redis(host: Host) -> dict[str, Any]:
+    return {"redis": host.model.redis.server} if host.settings.in_group("redis") else {}
+
+
 def _brokers(host: Host) -> dict[str, Any]:
-    redis = {"redis": host.model.redis.server} if host.settings.in_group("redis") else {}
-    return redis | ({"rabbitmq": host.model.rabbitmq.node} if host.settings.in_group("rabbitmq") else {})
+    return _redis(host) | ({"rabbitmq": host.model.rabbitmq.node} if host.settings.in_group("rabbitmq") else {})
 
 
 def _first_calls(fleet: Fleet, host: Host) -> Iterator[tuple[str, Call]]:
@@ -142,13 +144,23 @@ def _second_calls(
             "health",
             _module("_health", servers=servers, expected=expected, node=node, firewall=table, purposes=purposes, sent=time.time()),
         )
-        yield "data identity", _module("_data_identity", directory=settings.text("__lock_directory", default=""), **_brokers(host))
+        yield "data identity", _module("_data_identity", directory=settings.text("__lock_directory", default=""), **_redis(host))
     if own := [survey for survey in surveys if host.name in survey["hosts"]]:
         yield "stored tasks", _module("stored_data", surveys=own, mark=host.model.rabbitmq.mark, **_brokers(host))
     if host.settings.is_defined("migrate_broker_url") and host.model.migration.is_host:
         yield "old broker", _old_broker(host, answers)
     if _all(answers, "unprefixed tasks", "found") and _is_first_of_application(host):
         yield "task names", _module("registered_tasks", application=host.application)
+
+
+def _identities(answers: Answers) -> dict[str, dict[str, Any]]:
+    """Return each host's result of `_data_identity`. RabbitMQ's ID comes with the node's health, which saves starting an Erlang VM."""
+    identities = {host: dict(results["data identity"]) for host, results in answers.items() if "data identity" in results}
+    for host, identity in identities.items():
+        node = answers[host]["health"].get("facts", {}).get("rabbitmq", {})
+        if "data_id" in node:
+            identity["live"] = {**identity.get("live", {}), "rabbitmq": node["data_id"]}
+    return identities
 
 
 def _lacks_tasks(fleet: Fleet, host: str, answer: Mapping[str, Any]) -> bool:

@@ -105,8 +105,8 @@ class Expectations:
             undrain_command=command("undrain"),
         )
 
-    def redundant_groups(self, queues: Sequence[Row]) -> list[Group]:
-        """Return the parts of the deployment whose layout promises to survive the loss of a machine. `queues` have their consumers."""
+    def groups(self, queues: Sequence[Row]) -> list[Group]:
+        """Return the parts that tasks depend on, including those on a single machine. `queues` have their consumers."""
         groups, rows = self.brokers.groups(), {row["name"]: row for row in queues}
         for application in dict.fromkeys(duty.application for duty in self._duties):
             expected = self.application(application)
@@ -117,4 +117,4 @@ class Expectations:
                 if queue and not (row := rows.get(prefix + queue, {})).get("paused"):
                     group = group.with_consumers(expected.consumers[queue], row.get("consumers"))
                 groups.append(group)
-        return [group for group in groups if group.is_redundant]
+        return groups

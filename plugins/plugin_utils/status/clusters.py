@@ -74,6 +74,11 @@ class Brokers:
     min_replicas: int = 0
     quorum: int = 0
 
+    def _redis(self) -> Group:
+        members = [_serves(host, "redis") for host in self.redis]
+        # Without Sentinel, no replica takes over, so no host is dispensable.
+        return Group("Redis", members, self.min_replicas + 1 if self.sentinels else len(members))
+
     def _sentinels(self) -> Group:
         # A failover needs a majority too, whatever the quorum is.
         return Group("Sentinel", [_serves(host, "sentinel") for host in self.sentinels], max(self.quorum, len(self.sentinels) // 2 + 1))
@@ -83,9 +88,8 @@ class Brokers:
         return Group("RabbitMQ", [_serves(host, "rabbitmq") for host in self.rabbitmq], len(self.rabbitmq) // 2 + 1, is_replicated)
 
     def groups(self) -> list[Group]:
-        """Return the brokers' groups. Without Sentinel, no replica of Redis takes over."""
-        redis = Group("Redis", [_serves(host, "redis") for host in self.redis if self.sentinels], self.min_replicas + 1)
-        return [redis, self._sentinels(), self._rabbitmq()]
+        """Return the groups of the brokers that the inventory has."""
+        return [group for group in (self._redis(), self._sentinels(), self._rabbitmq()) if group.members]
 
     def findings(self) -> Iterator[Finding]:
         """Yield the faults of whole clusters."""
@@ -110,11 +114,11 @@ class Brokers:
 
 
 def check_redundancy(groups: Sequence[Group]) -> Iterator[Finding]:
-    """Yield a finding if any of these redundant groups has no machine to spare."""
+    """Yield a finding if a group that should be redundant has no machine to spare."""
     weak = [
         f"{group.name} has {group.available} of {len(group.members)} hosts" + ("" if group.is_replicated else " and lacks queue members")
         for group in groups
-        if group.survives is False
+        if group.is_redundant and group.survives is False
     ]
     if weak:
         yield Finding("RedundancyLost", "", "the deployment would not survive the loss of one more host", detail="; ".join(weak))

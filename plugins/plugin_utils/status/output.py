@@ -35,7 +35,7 @@ def document(
     summary = f"{'NOT HEALTHY' if blocking or others else 'No problems found'}: {totals}." if findings else "Healthy."
     if hosts and all(host.outage is not None for host in hosts):
         summary = NO_ANSWER
-    elif groups:
+    elif any(group.is_redundant for group in groups):
         answers = {group.survives for group in groups}
         verb = "It would not" if False in answers else "It is unknown whether it would" if None in answers else "It would"
         summary += f" {verb} survive the loss of one more host ({_parts([one for one in groups if one.survives is False] or groups)})."
