@@ -1,9 +1,11 @@
 """`celery-platform task` on real brokers, as the application's restricted user."""
 
 import json
+import time
 from itertools import chain
 from types import SimpleNamespace
 
+import pytest
 import redis
 from celery import Celery
 
@@ -12,7 +14,7 @@ from celery_platform._brokers.redis.search import Search
 from celery_platform._brokers.redis.set_aside import SetAsideStore
 from celery_platform._brokers.redis.walking import PAGE
 from celery_platform._operations import task_lookup
-from celery_platform.settings import Settings
+from celery_platform.settings import QueueSetting, Settings
 from support.shop import SHOP, shop
 from support.sites import cli, wait_for
 from support.targets import only_in_test_all
@@ -94,14 +96,34 @@ def test_every_command_of_a_search_reads_a_bounded_page(site, redis_url):
     assert max(pages) <= PAGE + 1
 
 
-def test_replayed_task_is_not_reported_as_ended_on_rabbitmq():
+@pytest.mark.parametrize(
+    ("stored", "state", "meaning"), [("FAILURE", "finished", "it may be waiting"), ("REVOKED", "revoked", "The task is revoked")]
+)
+def test_task_that_may_still_wait_is_not_reported_as_ended_on_rabbitmq(monkeypatch, stored, state, meaning):
     app = Celery(broker="memory://", backend="cache+memory://", set_as_current=False)
-    app.backend.mark_as_failure("7", ValueError("no stock"))
+    app.backend.store_result("7", ValueError("no stock"), stored)
     app.control.inspect = lambda **_: SimpleNamespace(query_task=lambda _: None)
+    monkeypatch.setattr(task_lookup, "_all_workers", lambda *_: None)
 
     found = task_lookup.look_up(app, Settings(application="shop:app", broker_url="amqp://broker"), {}, "7")
 
-    assert (found["result_state"], "may be waiting" in found["meaning"]) == ("FAILURE", True)
+    assert (found["result_state"], found["state"]) == (stored, state)
+    assert meaning in found["meaning"]
+
+
+@pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
+def test_lookup_waits_only_while_a_consumer_has_not_replied(shop):
+    app = shop.producer()
+    settings = Settings(application="shop:app", broker_url="amqp://broker", queues=[QueueSetting("default")])
+    with shop.worker("--queues=default"):
+        workers = wait_for("the roll call", lambda: task_lookup._all_workers(app, settings))
+        started = time.monotonic()
+        assert task_lookup.at_worker(app, "7", workers) is None
+        assert time.monotonic() - started < task_lookup.REPLY_TIMEOUT
+
+        with app.connection_for_read() as silent_worker:
+            silent_worker.default_channel.basic_consume("default", callback=print)
+            assert task_lookup._all_workers(app, settings) is None
 
 
 @only_in_test_all

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from typing import Any
@@ -13,6 +14,7 @@ from kombu.utils import json
 from celery_platform._brokers.errors import BROKER_ERRORS
 from celery_platform._brokers.redis import search
 from celery_platform._brokers.redis.message import SENT_AT
+from celery_platform._compat.queue_counts import declare_passively
 from celery_platform._control.revoke_stores import is_missing, revoke_store
 from celery_platform._control.revokes import READ_WAIT
 from celery_platform._core.constants import SKIPPED
@@ -26,6 +28,8 @@ from celery_platform.settings import Settings
 
 #: Seconds to wait for the workers' replies.
 REPLY_TIMEOUT = 2
+#: Seconds to wait for the next worker to name its queues. If a worker is slower, the lookup waits for REPLY_TIMEOUT instead.
+ROLL_CALL_TIMEOUT = 0.25
 #: Characters of an error that are reported.
 ERROR_LENGTH = 500
 #: The latest Unix time that can be displayed.
@@ -85,7 +89,7 @@ def look_up(app: Celery, settings: Settings, letters: Store, id: str) -> Fields:
         found = read("the queues", lambda: _in_redis(settings, id)) if settings.uses_redis_broker else {}
         # A task that is acknowledged early has no record while it runs.
         if not found or found["state"] == search.RESERVED:
-            found |= read("the workers", lambda: at_worker(app, id))
+            found |= read("the workers", lambda: at_worker(app, id, _all_workers(app, settings)))
         # The task may have ended during the search.
         found = found or read("the dead letters", lambda: _dead_letter(letters, settings, id))
         result = _result(app, settings, id)
@@ -96,10 +100,12 @@ def look_up(app: Celery, settings: Settings, letters: Store, id: str) -> Fields:
             found = {"state": UNDETERMINED, "meaning": NOT_SEARCHED}
         elif result.get("result_state") == states.FAILURE and not settings.uses_redis_broker:
             found = {"state": FINISHED, "meaning": PERHAPS_REPLAYED}
+        elif result.get("result_state") == states.REVOKED and result.get("reason") != "skipped":
+            found = {"state": REVOKED}
         else:
             ended = result.get("result_state") in states.READY_STATES
             found = {"state": FINISHED if ended else UNKNOWN if settings.uses_redis_broker else UNDETERMINED}
-    if found["state"] not in (RUNNING, FINISHED, DEAD, UNKNOWN) and not unread:
+    if found["state"] not in (RUNNING, FINISHED, DEAD, UNKNOWN, REVOKED) and not unread:
         found |= read("the revokes", lambda: _revoke(app, settings, id))
     if unread:
         found["incomplete"] = f"Cannot read {'; '.join(unread)}"
@@ -144,9 +150,29 @@ def _revoke(app: Celery, settings: Settings, id: str) -> Fields | None:
     return {"state": REVOKED} if is_revoked else None
 
 
-def at_worker(app: Celery, id: str) -> Fields | None:
-    """Return the fields of a task that a worker reports as running or reserved."""
-    replies = app.control.inspect(timeout=REPLY_TIMEOUT).query_task(id) or {}
+def _all_workers(app: Celery, settings: Settings) -> list[str] | None:
+    """Return the names of the workers if their replies account for all consumers that RabbitMQ counts; otherwise None.
+
+    RabbitMQ counts a cancelled consumer for as long as it holds a task, so no worker with an unacknowledged task can be missing.
+    """
+    if not settings.uses_rabbitmq:
+        return None
+    with app.pool.acquire(block=True) as connection, connection.channel() as channel:
+        try:
+            consumers = Counter({queue.name: declare_passively(channel, queue.name).consumer_count for queue in settings.queues})
+        except connection.channel_errors:
+            return None
+    # A queue that is paused, or whose leader is slow, has no count to compare with.
+    if not all(consumers.values()):
+        return None
+    replies = app.control.inspect(timeout=ROLL_CALL_TIMEOUT).active_queues() or {}
+    answered = Counter(queue.get("name") for queues in replies.values() for queue in queues if isinstance(queue, Mapping))
+    return list(replies) if answered == consumers else None
+
+
+def at_worker(app: Celery, id: str, workers: list[str] | None = None) -> Fields | None:
+    """Return the fields of a task that a worker reports as running or reserved. The wait ends once the named `workers` have replied."""
+    replies = app.control.inspect(destination=workers, timeout=REPLY_TIMEOUT).query_task(id) or {}
     for worker, tasks in replies.items():
         match tasks.get(id) if isinstance(tasks, Mapping) else None:
             case [state, Mapping() as request]:
