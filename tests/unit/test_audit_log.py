@@ -219,6 +219,14 @@ def test_every_operation_takes_the_lock_or_is_listed_as_not_needing_it():
     }
 
 
+@pytest.mark.parametrize(("count", "has_others", "outcome"), [(0, True, "skipped"), (0, False, "failed"), (1, True, "failed")])
+def test_application_without_the_dead_letter_is_recorded_as_skipped(tmp_path, count, has_others, outcome):
+    audit = {"directory": str(tmp_path / "audit"), "record": {"id": "1"}, "may_lack_letters": has_others}
+    commands.run(["sh", "-c", f"echo {count} replayed; echo 'There is no dead letter 7.' >&2; exit 1"], audit)
+    (log,) = (path for path in (tmp_path / "audit").iterdir() if path.stat().st_size)
+    assert json.loads(log.read_text().splitlines()[-1])["outcome"] == outcome
+
+
 @pytest.mark.parametrize(("error", "outcome"), [("The outcome is unknown. No reply", "unknown"), ("Refused", "failed")])
 def test_unconfirmed_write_is_recorded_as_unknown(tmp_path, error, outcome):
     audit = {"directory": str(tmp_path / "audit"), "record": {"id": "1"}, "unknown_error": OUTCOME_UNKNOWN}

@@ -6,10 +6,11 @@ import base64
 import json
 import os
 import queue
+import re
 import select
 import subprocess
 import threading
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
@@ -21,6 +22,13 @@ from ..host.audit_log import Store
 CHUNK = 65536
 Result = dict[str, Any]
 Emit = Callable[[dict[str, Any]], None]
+
+
+def has_none_of_the_letters(result: Mapping[str, Any]) -> bool:
+    """Return whether `dead-letters replay` or `purge` has changed nothing, because the application has none of the IDs."""
+    errors = [line for line in str(result.get("stderr", "")).splitlines() if line and not line.startswith(TASKS_LINE)]
+    took_none = re.search(r"^0 \w+$", str(result.get("stdout", "")), re.MULTILINE)
+    return bool(took_none and errors) and errors[-1].startswith("There is no dead letter ")
 
 
 @contextmanager
@@ -44,6 +52,8 @@ def _recorded(audit: dict[str, Any] | None) -> Iterator[Result]:
     outcome = "interrupted" if result.get("interrupted") else "failed" if result["rc"] else "succeeded"
     if audit and result["rc"] and "unknown_error" in audit and audit["unknown_error"] in result.get("stderr", ""):
         outcome = "unknown"
+    if audit and audit.get("may_lack_letters") and has_none_of_the_letters(result):
+        outcome = "skipped"
     tasks = [line for line in result.get("stderr", "").splitlines() if line.startswith(TASKS_LINE)]
     details = {"details": f"{audit['record'].get('details', '')}. {tasks[-1]}"} if audit and tasks else {}
     log(**details, outcome=outcome, ended=datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z"))
@@ -58,8 +68,9 @@ def _record_purge(audit: dict[str, Any] | None, line: str, result: Result) -> No
 
 
 def run(argv: list[str], audit: dict[str, Any] | None = None, input: str = "", emit: Emit | None = None, messages: object = ()) -> Result:
-    """Return a command's `rc`, `stdout` and `stderr`. `audit` has the log's `directory`, the `record` and any `unknown_error`.
+    """Return a command's `rc`, `stdout` and `stderr`.
 
+    `audit` has the log's `directory`, the `record`, any `unknown_error`, and `may_lack_letters` if other applications get the same IDs.
     As a streaming call, it also emits each `line` of standard error. It ignores `messages`, so the command outlives a lost connection.
     """
     with _recorded(audit) as result, ThreadPoolExecutor() as threads:

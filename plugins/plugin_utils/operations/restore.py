@@ -63,8 +63,8 @@ class History:
 
 
 def _arguments(run: Facts) -> list[str]:
-    """Return the arguments of an on-call operation, as on_call.py records them. A failed run has none."""
-    if run["outcome"] == "failed":
+    """Return the arguments of an on-call operation, as on_call.py records them. A failed or skipped run has none."""
+    if run["outcome"] in ("failed", "skipped"):
         return []
     # The host appends the affected tasks when the command has ended.
     subject = run["details"].partition(f". {TASKS_LINE}")[0].partition(": ")[2]

@@ -52,6 +52,7 @@ def command(fleet: Fleet, host: Host, plan: Mapping[str, Any], *program: str) ->
     audit = fleet.audit(host, plan["name"], f"{host.application}: {plan['subject']}") if is_recorded else None
     if audit and program:
         audit["unknown_error"] = OUTCOME_UNKNOWN
+        audit["may_lack_letters"] = len(plan["candidates"]) > 1
     arguments = {"argv": in_application(host, *program, *plan["arguments"]), "audit": audit}
     arguments |= {"input": plan["input"]} if "input" in plan else {}
     return Call("run", arguments, reads="" if plan["changes"] else host.application)
