@@ -220,6 +220,8 @@ class Merge:
         if paused := PAUSE.fullmatch(key):
             self.pauses.setdefault(application_of(key), []).append(paused[1].decode(errors="replace"))
             return False
+        if key.startswith(_prefix(key) + layout.wake_key("").encode()):
+            return False
         # The owner is a command that was running when the backup was taken.
         return not key.startswith(OWN_PREFIX) and not key.endswith(layout.SET_ASIDE_OWNER.encode())
 
