@@ -205,6 +205,7 @@ def test_deploy_reports_a_loss_until_it_is_accepted(site):
     site.redis.flushall()
 
     assert "Redis has lost its data" in site.run(*deploy)
+    assert "Redis has lost its data" in site.run("status", "--limit=app", fails=True, celery_app_name="shop")
     assert "lost" not in site.run(*deploy, site_accept_data_loss=True)
     assert "Saved the backup" in site.run("backup")
 

@@ -1,10 +1,12 @@
 """The detection of lost data, and the decisions of a restore."""
 
+from types import SimpleNamespace
+
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.formats.text import PURGED_LINE, TASKS_LINE
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.audit_log import Store
 from ansible_collections.celery_platform.stack.plugins.module_utils.remote import commands
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import data_identity, restore
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import data_identity, restore, status
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.options import RefusedError
 
 DEPLOYMENT = {"id": "abc"}
@@ -37,6 +39,17 @@ def identity(live, record=RECORD, hosts=("a",), **given):
 )
 def test_loss_is_detected(live, given, is_lost):
     assert bool(identity(live, **given)["losses"]) == is_lost
+
+
+def test_status_asks_a_broker_that_the_limit_excludes():
+    fleet = SimpleNamespace(
+        deployment={"record": DEPLOYMENT},
+        selected=lambda group: [],
+        members=lambda *groups: ["a"] if "redis" in groups else [],
+        call=lambda hosts, request: {host: {"live": {"redis": ""}} for host in hosts},
+    )
+
+    assert status._lost_brokers(fleet, {"worker": {"health": {}, "data identity": {"record": RECORD}}}) == ["redis"]
 
 
 def test_accepted_loss_of_all_hosts_is_not_reported_again():

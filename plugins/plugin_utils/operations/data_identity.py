@@ -35,9 +35,14 @@ def _lost(answers: Answers, expected: Facts) -> list[str]:
     return [broker for broker, entry in expected.items() if (live := live_ids(answers, broker)) and entry["id"] not in live]
 
 
+def expected_data(answers: Answers, deployment: Facts) -> Facts:
+    """Return the entry of each broker in the hosts' record."""
+    return dict(_record(answers, deployment).get("brokers", {}))
+
+
 def lost_brokers(answers: Answers, deployment: Facts) -> list[str]:
     """Return the brokers that answer, but lack the data that the hosts expect."""
-    return _lost(answers, _record(answers, deployment).get("brokers", {}))
+    return _lost(answers, expected_data(answers, deployment))
 
 
 def loss_text(broker: str) -> str:

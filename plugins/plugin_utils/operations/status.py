@@ -70,8 +70,7 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
     if first.settings.flag("site_previous_secrets"):
         findings.append(Finding("RotationInterrupted", "", f"A secret rotation was interrupted. Run `{command('rotate')}` to finish it."))
     findings += [Finding("RedisBackupOverdue", "", text) for text in backups["problems"]]
-    lost = data_identity.lost_brokers(_identities(answers), fleet.deployment["record"])
-    findings += [Finding("DataLost", "", data_identity.loss_text(broker), broker) for broker in lost]
+    findings += [Finding("DataLost", "", data_identity.loss_text(broker), broker) for broker in _lost_brokers(fleet, answers)]
     findings += [Finding("TasksStranded", "", one["text"], one["text"], unknown=one.get("unknown", False)) for one in unread]
     findings += [Finding("TasksStranded", "", text, text) for text in _unmigrated(fleet, answers)]
     findings = [finding for finding in distinct(findings) if not expectations.ignores(finding)]
@@ -110,6 +109,20 @@ def _brokers(host: Host) -> dict[str, Any]:
     return _redis(host) | ({"rabbitmq": host.model.rabbitmq.node} if host.settings.in_group("rabbitmq") else {})
 
 
+def _identity_call(host: Host, brokers: Mapping[str, Any]) -> Call:
+    return _module("_data_identity", directory=host.settings.text("__lock_directory", default=""), **brokers)
+
+
+def _lost_brokers(fleet: Fleet, answers: Answers) -> list[str]:
+    """Return the brokers that have lost their data. A broker is asked even if --limit or `deploy --application` excludes all its hosts."""
+    identities: dict[str, Mapping[str, Any]] = dict(_identities(answers))
+    record = fleet.deployment["record"]
+    excluded = [broker for broker in data_identity.expected_data(identities, record) if not fleet.selected(broker)]
+    if hosts := fleet.members(*excluded):
+        identities |= fleet.call(hosts, lambda host: _identity_call(host, _brokers(host)))
+    return data_identity.lost_brokers(identities, record)
+
+
 def _first_calls(fleet: Fleet, host: Host) -> Iterator[tuple[str, Call]]:
     model, settings = host.model, host.settings
     if not settings.in_group("celery_alias"):
@@ -144,7 +157,7 @@ def _second_calls(
             "health",
             _module("_health", servers=servers, expected=expected, node=node, firewall=table, purposes=purposes, sent=time.time()),
         )
-        yield "data identity", _module("_data_identity", directory=settings.text("__lock_directory", default=""), **_redis(host))
+        yield "data identity", _identity_call(host, _redis(host))
     if own := [survey for survey in surveys if host.name in survey["hosts"]]:
         yield "stored tasks", _module("stored_data", surveys=own, mark=host.model.rabbitmq.mark, **_brokers(host))
     if host.settings.is_defined("migrate_broker_url") and host.model.migration.is_host:
