@@ -109,7 +109,7 @@ def measure_redis(folder: Path, items: int) -> None:
 
 
 def measure_rabbitmq(folder: Path, items: int) -> None:
-    """Measure nine dead letters for each countdown. All countdowns are in one delay queue, which is the worst case."""
+    """Measure nine dead letters for each countdown. All countdowns are in one delay queue."""
     port, site, lines = free_port(), Site(folder), folder / "lines"
     site.write("from celery import Celery\napp = Celery()\n")
     site.set(broker_url=f"amqp://guest@127.0.0.1:{port}/shop")

@@ -1,5 +1,6 @@
 """The commands that `celery-stack console` is built on, on real brokers and as the application's restricted user."""
 
+import itertools
 import json
 import time
 from dataclasses import replace
@@ -122,7 +123,8 @@ def test_listing_keeps_the_order_of_the_queue(shop, monkeypatch):
         store.add(letter(id))
 
     assert [len(store.list()) for _ in range(2)] == [len(ids)] * 2
-    assert store.get("5").id == "5"
+    # A slow listing does not keep others waiting.
+    assert [store.get(found.id).id for found in itertools.islice(store.each(), 1)] == ["0"]
 
     with store.app.connection_for_read() as connection:
         fetched = []

@@ -91,8 +91,8 @@ def measure(site: Site, commands: list[str]) -> dict[tuple[str, str], int]:
     return figures
 
 
-# The figures may grow by `slack` bytes, because `count` items need not fill two pages.
-@pytest.mark.parametrize(("count", "size", "slack"), [(20, 30_000, 1_500_000), pytest.param(600, 300, 200_000, marks=pytest.mark.slow)])
+# The figures may grow by `slack` bytes, because `count` items need not fill two pages, nor Python's free lists.
+@pytest.mark.parametrize(("count", "size", "slack"), [(20, 30_000, 1_500_000), pytest.param(600, 300, 800_000, marks=pytest.mark.slow)])
 def test_reading_commands_do_not_grow_with_the_stored_items(shop: Site, count: int, size: int, slack: int) -> None:
     commands = [*COMMANDS]
     if shop.environment["CELERY_PLATFORM_BROKER_URL"].startswith("redis"):

@@ -102,6 +102,11 @@ class Reading:
             letter = unreadable_letter(replace(messages[0], headers={}, properties={}), error)
             self.index.add(letter.key, letter.failed, position, letter, receipts)
 
+    def release(self) -> None:
+        """Return all messages to their queues. The index remains."""
+        for snapshot in self._snapshots:
+            snapshot.release()
+
     def remove(self, key: str) -> None:
         """Acknowledge the messages of all copies of a dead letter."""
         for number, tag in self.index.receipts(key):

@@ -203,8 +203,10 @@ class RabbitStore(DocumentStore):
         return [*self.each()]
 
     def each(self, ids: Collection[str] | None = None) -> Iterator[DeadLetter]:
-        """See Store. Other readers wait until the iterator is exhausted or closed."""
+        """See Store. Other readers wait until the first dead letter is yielded."""
         with self._held(ids) as reading:
+            if reading is not self._reading:
+                reading.release()
             for entry in reading.index.entries(ids):
                 yield replace(entry.value, id=entry.id)
 

@@ -80,6 +80,10 @@ class Snapshot:
         self._removed.append(False)
         self._receive(self._channel.message_to_python(raw))
 
+    def release(self) -> None:
+        """Close the channel, which returns the messages in their order."""
+        self._channel.close()
+
     def remove(self, tag: int) -> None:
         """Acknowledge the message with a delivery tag."""
         self._channel.basic_ack(tag)
