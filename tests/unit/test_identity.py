@@ -208,6 +208,9 @@ def test_rebuilt_deployment_restores_the_backup_of_its_lost_hosts(tmp_path, repo
     assert (catalog.restorable, catalog.own) == ([] if could_be_another_environment else [lost], [])
     assert catalog.refusal(shutil.copy(lost.path, tmp_path), "") == ""
 
+    lost.path.write_bytes(b"damaged")
+    assert set(catalog.lost_data()) == (set() if could_be_another_environment else {"redis", "rabbitmq"})
+
     # A later backup shows that the old hosts still run.
     save(tmp_path / "backups", production, 400)
     assert backups.Catalog([tmp_path / "backups"], [], rebuilt, clone.inventory("production", hosts)).restorable == []

@@ -117,7 +117,13 @@ class Catalog:
         """Return the IDs of the brokers' data in the newest backup, if the lost hosts took it."""
         if not self.restorable or self.restorable[0] in self.own:
             return {}
-        return dict(archive.manifest_of(self.restorable[0].path).get("data") or {"redis": "unknown"})
+        newest = self.restorable[0].path
+        # A damaged archive may have held the data of either broker.
+        brokers = ["redis", "rabbitmq"]
+        with suppress(OSError):
+            if archive.is_bare(newest):
+                brokers = ["redis"]
+        return dict(archive.manifest_of(newest).get("data") or dict.fromkeys(brokers, "unknown"))
 
     def _predates_deployment(self, backup: Backup) -> bool:
         return self._deployment is None or backup.time <= self._deployment.created
