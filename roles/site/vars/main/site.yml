@@ -66,7 +66,7 @@ site_monitor_runtime_settings:
   time_limit: "{{ celery_app_time_limit }}"
   visibility_timeout: "{{ celery_app_visibility_timeout }}"
   timezone: "{{ celery_app_timezone }}"
-__celery_app_podman_options: "{{ __celery_app.podman_options
+__site_podman_options: "{{ __celery_app.podman_options
   | celery_platform.stack._with_group_ids(__celery_app_groups.results | default([])) }}"
 # The collection's directory on the controller.
 __site_collection: "{{ '.' | celery_platform.stack.collection_path }}"
