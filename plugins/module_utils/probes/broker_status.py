@@ -12,6 +12,7 @@ from ..health import rabbitmq, redis
 from ..rabbitmq import programs
 from ..rabbitmq.cli import Rabbit, RabbitError
 from ..rabbitmq.erlang import script
+from ..rabbitmq.queries import query
 from ..redis.client import PAUSED_MAXMEMORY, SERVER, RedisError, connect
 
 
@@ -33,7 +34,7 @@ def read_node(module: AnsibleModule, node: str) -> rabbitmq.Node:
     try:
         # Each command starts an Erlang VM, so one program collects everything.
         program = script(programs.READ_GLOBAL, programs.NODE_SUMMARY, DataId=RABBITMQ_PARAMETER)
-        summary = json.loads(Rabbit(module, node)("eval", program).splitlines()[0])
+        summary = json.loads(query(Rabbit(module, node), program).splitlines()[0])
     except RabbitError as error:
         # rabbitmqctl prints an exception on the line after "Error:".
         raise ConnectionError(str(error).replace("Error:\n", "Error: ").splitlines()[0]) from error

@@ -17,6 +17,7 @@ from ..storage.stored_items import Item, Tally
 from . import programs
 from .cli import Rabbit, RabbitError
 from .erlang import script
+from .queries import query
 
 LETTER_QUEUES = [DEAD_LETTERS, EXPECTED_LETTERS]
 DELAY_QUEUE = re.compile(r"celery_delayed_\d+")
@@ -81,7 +82,7 @@ def count(rabbit: Rabbit, tally: Tally, vhost: str | None, queues: Iterable[str]
         LetterBytes=LONGEST_LETTER,
     )
     unread: Counter[tuple[str, str]] = Counter()
-    for line in rabbit("eval", program, seconds=TIMEOUT).splitlines():
+    for line in query(rabbit, program, TIMEOUT).splitlines():
         tag, *encoded = line.split(" .")
         if not encoded:
             continue
