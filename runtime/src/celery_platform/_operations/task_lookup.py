@@ -9,15 +9,16 @@ from typing import Any
 
 from celery import Celery, states
 from celery.backends.base import DisabledBackend
+from kombu.exceptions import OperationalError
 from kombu.utils import json
 
 from celery_platform._brokers.errors import BROKER_ERRORS
 from celery_platform._brokers.redis import search
 from celery_platform._brokers.redis.message import SENT_AT
-from celery_platform._compat.queue_counts import declare_passively
+from celery_platform._compat.queue_counts import verified_counts
 from celery_platform._control.revoke_stores import is_missing, revoke_store
 from celery_platform._control.revokes import READ_WAIT
-from celery_platform._core.constants import SKIPPED
+from celery_platform._core.constants import RETRY_ONCE, SKIPPED
 from celery_platform._core.masking import masker
 from celery_platform._core.messages import MAX_NAME_LENGTH, is_number
 from celery_platform._core.outcomes import RESULT_NOT_STORED
@@ -157,17 +158,18 @@ def _all_workers(app: Celery, settings: Settings) -> list[str] | None:
     """
     if not settings.uses_rabbitmq:
         return None
-    with app.pool.acquire(block=True) as connection, connection.channel() as channel:
+    with app.connection_for_read() as connection:
+        connection.ensure_connection(**RETRY_ONCE | {"max_retries": max(1, len(connection.alt))})
         try:
-            consumers = Counter({queue.name: declare_passively(channel, queue.name).consumer_count for queue in settings.queues})
-        except connection.channel_errors:
+            consumers = {queue.name: verified_counts(connection.default_channel, queue.name).consumer_count for queue in settings.queues}
+        except (OperationalError, *connection.channel_errors):
             return None
-    # A queue that is paused, or whose leader is slow, has no count to compare with.
-    if not all(consumers.values()):
-        return None
     replies = app.control.inspect(timeout=ROLL_CALL_TIMEOUT).active_queues() or {}
     answered = Counter(queue.get("name") for queues in replies.values() for queue in queues if isinstance(queue, Mapping))
-    return list(replies) if answered == consumers else None
+    # Workers also name a paused queue, which has no consumer.
+    if replies and all(answered[name] == count for name, count in consumers.items() if count):
+        return list(replies)
+    return None
 
 
 def at_worker(app: Celery, id: str, workers: list[str] | None = None) -> Fields | None:
