@@ -21,7 +21,7 @@ LIBRARY = (
     *(f"host/{name}" for name in ("certificate_fields", "listeners", "ownership", "safe_paths", "service_health", "systemctl")),
     *(f"host/{name}" for name in ("checks_layout", "systemd_units", "text", "tls_handshake", "unit_files", "verified_files")),
     *(f"formats/{name}" for name in ("layout", "plain_layout", "receivers", "text")),
-    *("redis/client", "redis/contents", "redis/__init__", "releases/service_state"),
+    *("redis/client", "redis/contents", "redis/paging", "redis/__init__", "releases/service_state"),
 )
 #: The hosts of a group that check an application's work. The second reports while the workers of the first are down.
 REPORTERS = 2
