@@ -3,11 +3,15 @@
 import os
 import signal
 import ssl
+import subprocess
 from contextlib import ExitStack, suppress
+from types import SimpleNamespace
 
 import amqp
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq import health as rabbitmq_health
+from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq import queries
+from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.cli import Rabbit, RabbitError
 from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.health import listener_fault
 
 from support.authority import Authority
@@ -59,6 +63,28 @@ def test_expired_certificate_is_reported_until_it_is_reloaded(node):
     issue(folder, 30)
     control("eval", "ssl:clear_pem_cache().")
     assert listener_fault(settings) == ""
+
+
+def test_query_needs_rabbitmqctl_only_after_a_failure(node, monkeypatch):
+    _, control, folder = node
+    name = control("eval", "atom_to_list(node()).").strip('"')
+    (folder / "env.conf").write_text(f"NODENAME={name}\nexport HOME={folder}\n")
+    monkeypatch.setattr(queries, "ENVIRONMENT_FILE", folder / "env.conf")
+    monkeypatch.setattr(queries, "AS_RABBITMQ", ())
+
+    def run_command(command, **_):
+        if command[0] == "rabbitmqctl":
+            return 69, "", "the cause"
+        done = subprocess.run(command, capture_output=True, text=True, timeout=30)
+        return done.returncode, done.stdout, done.stderr
+
+    rabbit = Rabbit(SimpleNamespace(run_command=run_command), name)
+
+    assert queries.query(rabbit, 'io:format("~s~n", [node()]).') == f"{name}\n"
+    with pytest.raises(RabbitError, match="the cause"):
+        queries.query(rabbit, "1 = 2.")
+    with pytest.raises(RabbitError, match="did not answer within 1 seconds"):
+        queries.query(rabbit, "timer:sleep(5000).", seconds=1)
 
 
 def test_hung_node_is_reported(node, monkeypatch):

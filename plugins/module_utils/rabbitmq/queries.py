@@ -10,7 +10,8 @@ from .cli import COMMAND_TIME, Rabbit, RabbitError
 #: The role's shell file with the node's name, the directory of its cookie, and the TLS options of its commands.
 ENVIRONMENT_FILE = Path("/etc/rabbitmq/rabbitmq-env.conf")
 AS_RABBITMQ = ("setpriv", "--reuid=rabbitmq", "--regid=rabbitmq", "--init-groups")
-START_ERLANG = f'. {ENVIRONMENT_FILE} && cd && ERL_CRASH_DUMP_SECONDS=0 exec erl $CTL_ERL_ARGS "$@"'
+#: A shell script whose $0 is the environment file.
+START_ERLANG = '. "$0" && cd && ERL_CRASH_DUMP_SECONDS=0 exec erl $CTL_ERL_ARGS "$@"'
 #: One scheduler that does not spin, no port mapper, and at most two seconds to connect.
 ERLANG_OPTIONS = "+B +S 1 +sbwt none +sbwtdcpu none +sbwtdio none -boot no_dot_erlang -noinput -start_epmd false -kernel net_setuptime 2"
 TIMED_OUT = 3
@@ -34,7 +35,8 @@ def query(rabbit: Rabbit, program: str, seconds: int = COMMAND_TIME) -> str:
         # The node assigns a name to a client that is called `undefined`, and reuses it.
         name = ["-name" if "." in rabbit.node else "-sname", "undefined"]
         erlang = [*ERLANG_OPTIONS.split(), *name, "-eval", CLIENT, "-extra", rabbit.node, str(seconds), program]
-        code, output, _ = rabbit.module.run_command([*AS_RABBITMQ, "sh", "-c", START_ERLANG, "sh", *erlang], expand_user_and_vars=False)
+        command = [*AS_RABBITMQ, "sh", "-c", START_ERLANG, str(ENVIRONMENT_FILE), *erlang]
+        code, output, _ = rabbit.module.run_command(command, expand_user_and_vars=False)
         if code == 0:
             return str(output)
         if code == TIMED_OUT:
