@@ -40,7 +40,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("inventory", type=Path)
     parser.add_argument("options", nargs="*", help="options for every command, with absolute paths")
-    parser.add_argument("--against", default="0952e461", help="the released commit")
+    parser.add_argument("--against", default="409627a8", help="the released commit")
     parser.add_argument("--runs", type=int, default=3)
     parser.add_argument("--queue", default="batch", help="the queue to pause and resume")
     given = parser.parse_args()
