@@ -597,7 +597,7 @@ def test_the_module_writes_the_archive_and_says_what_it_is(tmp_path: Path, sourc
     assert checked[1]["changed"] is False
     # Also a check can look at it.
     with tarfile.open(archive) as tar:
-        assert tar.getnames() == list(opened(expected))
+        assert tar.getnames() == [*opened(expected), "required-python.json"]
     assert list(archive.parent.glob("[!.]*")) == [archive]
     assert archive.stat().st_mode & 0o777 == 0o600
 
