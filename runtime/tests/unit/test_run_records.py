@@ -462,9 +462,9 @@ def test_start_reads_the_sums_instead_of_the_records_and_counts_each_run_once(tm
     run_totals.read(tmp_path, now)
     monkeypatch.setattr(run_records.Period, "from_line", lambda line: parsed.append(line) or parse(line))
 
-    (period,) = run_totals.read(tmp_path, now + 1)
+    (period,) = run_totals.read(tmp_path, now + 1).of_host
 
-    assert (len(parsed), period.tasks["mail"].succeeded, period.tasks["mail"].failed) == (1, 60, 30)
+    assert (len(parsed), period.tasks["mail"].succeeded, period.tasks["mail"].failed) == (2, 60, 30)
 
 
 @pytest.mark.parametrize("damage", [lambda content: b"", lambda content: content[:-9], lambda content: content.splitlines()[0]])
@@ -475,3 +475,16 @@ def test_damaged_sums_are_calculated_again(tmp_path, damage):
     path.write_bytes(damage(path.read_bytes()))
 
     assert run_totals.read(tmp_path, START + HOUR) == expected
+
+
+@pytest.mark.parametrize(
+    ("outcomes", "workers", "is_failing"), [("sssssssseee", "aaaabbbbaab", True), ("ssssseeeessss", "aaaaabbbbaaab", False)]
+)
+def test_baseline_keeps_the_order_of_runs_on_two_workers(tmp_path, outcomes, workers, is_failing):
+    for hour, (outcome, name) in enumerate(zip(outcomes, workers, strict=True)):
+        start, is_error = START + hour * HOUR, outcome == "e"
+        tally = run_records.Tally(succeeded=int(not is_error), failed=int(is_error), tail=outcome, last=start)
+        period = run_records.Period(start, "old", 1, Tallies(mail=tally), name, switched=START)
+        run_files.save(tmp_path, start, "0" * 12, period.to_line())
+
+    assert ("mail" in Recorder(tmp_path, "new", START + DAY, "a").failing) == is_failing

@@ -130,15 +130,16 @@ class Recorder:
 
     def _load(self, now: float) -> None:
         """Read how the tasks have behaved on this host."""
-        periods: list[Period] = []
-        with suppress(OSError):
-            periods = run_totals.read(self.directory, now) if self.directory else []
-        history = RunHistory(periods, self.release, now)
+        runs = run_totals.Runs([], [])
+        if self.directory:
+            with suppress(OSError):
+                runs = run_totals.read(self.directory, now)
+        history, by_worker = RunHistory(runs.of_host, self.release, now), RunHistory(runs.by_worker, self.release, now)
         self._previous, self._switched, self._baselines = history.previous, history.switched, history.baselines()
         #: This worker's runs in this release, before the current minute.
-        self._life = Tallies.merged(period.tasks for period in history.own if period.worker == self.worker)
+        self._life = Tallies.merged(period.tasks for period in by_worker.own if period.worker == self.worker)
         #: Its streaks of errors in other releases, which a switch does not end.
-        others = Tallies.merged(period.tasks for period in history.others if period.worker == self.worker)
+        others = Tallies.merged(period.tasks for period in by_worker.others if period.worker == self.worker)
         self._streaks = {
             name: Tally(last=one.last, last_success=one.last_success, streak_start=one.streak_start, streak=one.streak)
             for name, one in others.items()
