@@ -120,9 +120,11 @@ def test_database_scheduler_is_kept_and_taken_over_after_kill(site, server, beat
 
 def test_file_scheduler_repeats_nothing_after_a_takeover(site, server, beat):
     overdue = "{'task': 'daily', 'schedule': 86400, 'last_run_at': datetime(2020, 1, 1, tzinfo=UTC)}"
-    site.write(f"{SHOP}\napp.conf.beat_schedule['daily'] = {overdue}")
+    # In a schedule of this size, an active beat stores only the changed times.
+    idle = "{str(number): {'task': 'idle', 'schedule': 86400} for number in range(200)}"
+    site.write(f"{SHOP}\napp.conf.beat_schedule['daily'] = {overdue}\napp.conf.beat_schedule.update({idle})")
     first, _ = beat("one", locked="celery.beat:PersistentScheduler")
-    _, second = beat("two", locked="celery.beat:PersistentScheduler")
+    successor, second = beat("two", locked="celery.beat:PersistentScheduler")
     third, _ = beat("three", locked="celery.beat:PersistentScheduler")
     wait_for_more(server, "often")
 
@@ -138,6 +140,13 @@ def test_file_scheduler_repeats_nothing_after_a_takeover(site, server, beat):
     wait_for("a takeover", lambda: second.last(ACTIVE))
     wait_for_more(server, "often")
     assert sent(server)["daily"] == 1
+
+    # A standby that runs 0.9.0 reads only the key with all times.
+    (changes,) = server.keys("*beat:last-runs:changes")
+    latest = json.loads(server.get(changes))["often"]
+    successor.terminate()
+    assert successor.wait(60) == 0
+    assert json.loads(server.get(changes[: -len(":changes")]))["often"] >= latest
 
 
 @pytest.mark.slow

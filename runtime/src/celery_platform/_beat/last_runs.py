@@ -51,10 +51,19 @@ class LastRuns:
             if len(changes) < MAX_CHANGED * len(times):
                 self._client.set(self._changes_key, _document(changes))
             else:
-                self._client.set(self._all_key, _document(times.items()))
-                self._all = times
-                self._client.delete(self._changes_key)
+                self._store_all(times)
             self._saved = times
+
+    def compact(self) -> None:
+        """Merge the changed times into the key with all times, which is the only one that a beat of another release may know."""
+        if self._saved and self._saved is not self._all:
+            with contextlib.suppress(*REDIS_ERRORS):
+                self._store_all(self._saved)
+
+    def _store_all(self, times: dict[str, datetime]) -> None:
+        self._client.set(self._all_key, _document(times.items()))
+        self._all = times
+        self._client.delete(self._changes_key)
 
 
 def _seconds(time: datetime) -> float:

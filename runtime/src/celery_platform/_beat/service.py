@@ -100,8 +100,12 @@ def _service_class(base: Any, settings: Settings) -> type:
                 runs.intercept_tasks(self.app)
                 # The scheduler is created only now: it caches the last run times, which the active beat keeps changing.
                 imported_runs.apply(self.scheduler)
-                _control_ticks(self.scheduler, settings, probe, lock)
-                return super().start(*args, **kwargs)
+                last_runs = _control_ticks(self.scheduler, settings, probe, lock)
+                try:
+                    return super().start(*args, **kwargs)
+                finally:
+                    if last_runs and lock and lock.renew():
+                        last_runs.compact()
 
         def _lock(self) -> Lock | None:
             if not settings.redis_store:
@@ -133,7 +137,8 @@ def _saves_each_run(scheduler: Scheduler) -> bool:
     return isinstance(scheduler, PersistentScheduler) and scheduler.sync_every_tasks == 1 and not overrides(type(scheduler), "sync")
 
 
-def _control_ticks(scheduler: Scheduler, settings: Settings, probe: BrokerProbe, lock: Lock | None) -> None:
+def _control_ticks(scheduler: Scheduler, settings: Settings, probe: BrokerProbe, lock: Lock | None) -> LastRuns | None:
+    """Wrap the scheduler's tick. Return the last run times if they are shared with other beats."""
     tick, sender, last_runs = scheduler.tick, Sender(scheduler, settings, probe, lock), None
     kind = kind_of(type(scheduler))
     if lock and kind == REDBEAT:
@@ -161,6 +166,7 @@ def _control_ticks(scheduler: Scheduler, settings: Settings, probe: BrokerProbe,
         return pause
 
     patches.SCHEDULER_TICK.set(scheduler, controlled_tick)
+    return last_runs
 
 
 @contextlib.contextmanager
