@@ -106,3 +106,21 @@ def test_reading_commands_do_not_grow_with_the_stored_items(shop: Site, count: i
     after = measure(shop, commands)
 
     assert {key: (before[key], after[key]) for key in before if after[key] > before[key] + slack} == {}
+
+
+#: Each runs before a command. Python ignores the signal of the file size limit, so writes fail as on a full disk.
+NO_SPACE = "import resource; resource.setrlimit(resource.RLIMIT_FSIZE, (0, 0))"
+NO_SQLITE = "import sys; sys.modules['sqlite3'] = None"
+
+
+def test_listing_names_the_problem_with_its_temporary_file(shop: Site) -> None:
+    shop.run("python", "-c", FILL, "0", "40", "100000")
+
+    for problem, advice in ((NO_SPACE, "TMPDIR"), (NO_SQLITE, "sqlite3 module")):
+        program = f"{problem}; from celery_platform.cli import main; main()"
+        run = shop.run("python", "-c", program, "dead-letters", "list", "--arguments", check=False)
+
+        assert (run.returncode, run.stdout) == (1, "")
+        (line,) = run.stderr.splitlines()
+        assert advice in line
+    assert cli(shop, "dead-letters", "list").stdout.endswith("40 dead letters\n")

@@ -9,7 +9,13 @@ import pickle
 from collections.abc import Iterable, Iterator
 from typing import Any, Generic, Self, TypeVar
 
+from celery_platform.exceptions import PlatformError
+
 Value = TypeVar("Value")
+
+
+class TemporaryFileError(OSError, PlatformError):
+    """A temporary database cannot be used. The message names the remedy."""
 
 
 def as_blob(text: str) -> bytes:
@@ -28,13 +34,16 @@ def unpacked(blob: bytes) -> Any:
 
 
 class TemporaryDatabase:
-    """A database that exists until the end of its `with` block. Methods raise OSError if the disk is full."""
+    """A database that exists until the end of its `with` block. Methods raise TemporaryFileError, as on a full disk."""
 
     SCHEMA = ""
 
     def __init__(self) -> None:
         # Workers import the dead letter stores, but never read them.
-        import sqlite3
+        try:
+            import sqlite3
+        except ImportError as error:
+            raise TemporaryFileError("This command needs Python's sqlite3 module. Use a Python that was built with SQLite.") from error
 
         self._error = sqlite3.OperationalError
         self._database = sqlite3.connect("", check_same_thread=False)
@@ -50,7 +59,20 @@ class TemporaryDatabase:
         try:
             return self._database.execute(statement, parameters)
         except self._error as error:
-            raise OSError(f"Cannot write a temporary file: {error}") from error
+            raise _write_error(error) from error
+
+    def _rows(self, query: str, *parameters: object) -> Iterator[Any]:
+        """Yield the rows of a query. Reading can fail like writing, because it moves cached pages to the file."""
+        try:
+            # Not `yield from`, which would close the cursor of an abandoned query after its database.
+            for row in self._execute(query, *parameters):  # noqa: UP028
+                yield row
+        except self._error as error:
+            raise _write_error(error) from error
+
+
+def _write_error(error: Exception) -> TemporaryFileError:
+    return TemporaryFileError(f"Cannot write a temporary file: {error}. Free space in the temporary directory, or set TMPDIR to another.")
 
 
 class Spool(TemporaryDatabase, Generic[Value]):
@@ -71,11 +93,11 @@ class Spool(TemporaryDatabase, Generic[Value]):
 
     def section(self, number: int) -> Iterator[Value]:
         """Yield the values of one section."""
-        for (blob,) in self._execute("SELECT value FROM items WHERE section = ? ORDER BY rank, rowid", number):
+        for (blob,) in self._rows("SELECT value FROM items WHERE section = ? ORDER BY rank, rowid", number):
             yield unpacked(blob)
 
     def __iter__(self) -> Iterator[Value]:
-        for (blob,) in self._execute("SELECT value FROM items ORDER BY section, rank, rowid"):
+        for (blob,) in self._rows("SELECT value FROM items ORDER BY section, rank, rowid"):
             yield unpacked(blob)
 
     def __len__(self) -> int:

@@ -62,7 +62,7 @@ class LetterIndex(TemporaryDatabase, Generic[Value]):
 
     def entries(self, ids: Collection[str] | None) -> Iterator[Entry[Value]]:
         """Yield the dead letters with some display IDs, or all, oldest first."""
-        for blob, value, is_shared in self._execute(LATEST):
+        for blob, value, is_shared in self._rows(LATEST):
             key = blob.decode(errors="surrogatepass")
             id = key if is_shared else task_id_of(key)
             if ids is None or id in ids:
@@ -70,5 +70,5 @@ class LetterIndex(TemporaryDatabase, Generic[Value]):
 
     def receipts(self, key: str) -> list[tuple[int, int]]:
         """Return the receipts of all copies of a dead letter."""
-        rows = self._execute("SELECT receipts FROM copies WHERE task_id = ? AND key = ?", as_blob(task_id_of(key)), as_blob(key))
+        rows = self._rows("SELECT receipts FROM copies WHERE task_id = ? AND key = ?", as_blob(task_id_of(key)), as_blob(key))
         return [receipt for (blob,) in rows for receipt in unpacked(blob)]

@@ -72,6 +72,10 @@ class Snapshot:
                 channel.connection.drain_events(timeout=DELIVERY_TIMEOUT)
         except TimeoutError:
             return False
+        except BaseException:
+            # After an error or Ctrl-C, closing the channel still delivers the rest of the batch, when the receiver is closed already.
+            channel.callbacks[tag] = lambda _: None
+            raise
         channel.basic_cancel(tag)
         return self._counts()[1] <= number
 
