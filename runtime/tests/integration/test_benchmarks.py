@@ -29,7 +29,7 @@ def test_long_benchmark_imports_and_parses_its_options(name, tmp_path):
     ("name", "options", "result"),
     [
         ("exporter", f"--rate=50 --queues=2 --seconds=5 --before={REPOSITORY}/runtime/src", r"(?s)[1-9]\d* µs per task.*median ratio \d"),
-        ("growth", "--scale=0.05 --only=Redis", r"Run a chain \| Redis \| 2 \| [\d.]+ / [\d.]+"),
+        ("growth", "--scale=0.2 --only=Redis", r"Run a chain \| Redis \| 6 \| [\d.]+ / [\d.]+"),
         ("leases", "--kills=1", r"1 kills, a lease of \d+ s: again after [1-9]"),
         (
             "limits",

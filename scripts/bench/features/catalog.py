@@ -10,11 +10,13 @@ from functools import partial
 
 from comparison.contenders import BrokerName
 
+from .inventories import write_inventory
 from .runs import Cost, Run
 
 WORKER = ("worker", "--queues=default", "--without-mingle", "--without-gossip")
 #: The tasks that beat sends before and during a measurement.
 BEAT_WARM_UP, BEAT_TASKS = 100, 2000
+PREFLIGHT_SIZE = 3
 #: Stores dead letters with the IDs 0, 1 and so on, and arguments of 1 kB.
 FILL_DEAD_LETTERS = """
 import json, sys, time
@@ -88,6 +90,17 @@ def _command(kind: str, arguments: str, run: Run, size: int) -> Cost:
     return run.execute("python", "-m", "celery_platform.cli", *arguments.replace("ID", str(size // 2)).split())
 
 
+def _preflight(run: Run, applications: int) -> Cost:
+    inventory = run.folder / "inventory"
+    write_inventory(inventory, applications)
+    arguments = ["-i", str(inventory), "playbooks/preflight.yml", "-e", json.dumps({"check_settings_without_hosts": True})]
+    check = partial(run.execute, "ansible-playbook", *arguments, BENCH_DIRECTORY=str(run.checkout), PYTHONPATH="")
+    if applications <= PREFLIGHT_SIZE:
+        # This fills the controller's cache.
+        check()
+    return check()
+
+
 def _commands(kind: str, brokers: tuple[BrokerName, ...], *commands: str) -> list[Feature]:
     return [Feature(f"`{command}`", 2000, partial(_command, kind, command), brokers, is_in_celery=False) for command in commands]
 
@@ -110,4 +123,5 @@ FEATURES = [
     *_commands("dead", ("Redis", "RabbitMQ"), "dead-letters groups", "dead-letters replay ID", "dead-letters replay --all"),
     *_commands("countdown", _REDIS, "scheduled list", "revoke ID"),
     *_commands("numbered", _REDIS, "backlog count", "task ID", "check --waiting"),
+    Feature("The preflight of N applications", PREFLIGHT_SIZE, _preflight, _REDIS, is_in_celery=False),
 ]

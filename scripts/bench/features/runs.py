@@ -22,11 +22,14 @@ SHOP = Path(__file__).with_name("shop.py")
 PROGRAMS = Path(sys.executable).parent
 #: Seconds after which a service is taken to be stuck.
 TIMEOUT = 600
-#: Runs a command and saves its usage. A direct child would inherit the benchmark's own peak memory.
+#: The beginnings of the variables that are not passed on. Without bytecode, each start would compile the runtime package.
+INHERITED_SETTINGS = ("ANSIBLE_", "CELERY_", "PYTHONDONTWRITEBYTECODE")
+#: Runs a command in BENCH_DIRECTORY, and saves its usage. A direct child would inherit the benchmark's own peak memory.
 LAUNCHER = """
 import os, sys
-_, status, usage = os.wait4(os.posix_spawn(sys.argv[1], sys.argv[1:], os.environ), 0)
 with open("usage", "w") as file:
+    os.chdir(os.environ.get("BENCH_DIRECTORY", "."))
+    _, status, usage = os.wait4(os.posix_spawn(sys.argv[1], sys.argv[1:], os.environ), 0)
     print(usage.ru_utime + usage.ru_stime, usage.ru_maxrss / 1024, file=file)
 sys.exit(bool(status))
 """
@@ -41,15 +44,15 @@ class Cost(NamedTuple):
 
 
 class Run:
-    """An empty deployment in `folder`. `source` contains the runtime package, and is None for plain Celery."""
+    """An empty deployment in `folder`. `checkout` is a checkout of Celery Platform, or None for plain Celery."""
 
-    def __init__(self, folder: Path, source: Path | None, broker: BrokerName, broker_url: str, results_url: str) -> None:
-        self.folder = folder
+    def __init__(self, folder: Path, checkout: Path | None, broker: BrokerName, broker_url: str, results_url: str) -> None:
+        self.folder, self.checkout = folder, checkout
+        source = checkout / "runtime/src" if checkout else ""
         self._application = "celery_platform.worker:app" if source else "shop:app"
         self._loader = {"CELERY_LOADER": "celery_platform.producer:Loader"} if source else {}
-        # Without bytecode, each start would compile the runtime package.
-        self.environment = {name: value for name, value in os.environ.items() if not name.startswith(("CELERY_", "PYTHONDONTWRITE"))}
-        self.environment["PYTHONPATH"] = f"{SHOP.parent}:{source or ''}"
+        self.environment = {name: value for name, value in os.environ.items() if not name.startswith(INHERITED_SETTINGS)}
+        self.environment["PYTHONPATH"] = f"{SHOP.parent}:{source}"
         if source:
             settings = {"APPLICATION": "shop:app", "BROKER_URL": broker_url.replace(":guest@", "@"), "RESULT_BACKEND": results_url}
             self.environment |= {f"CELERY_PLATFORM_{name}": value for name, value in settings.items()}
