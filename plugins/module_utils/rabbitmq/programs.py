@@ -5,6 +5,8 @@ of RabbitMQ, and depend on the field order of its records `resource`, `binding`,
 before 3.13, `basic_message`. Check them before you support a new version of RabbitMQ. This command lists the functions:
 
     git grep -ohE '\b(rabbit\w*|amqqueue|lqueue|ra|ra_\w+|mc):\w+\(' plugins | sort -u
+
+Debian's rabbitmqctl passes root's arguments through a shell, so its programs must contain no dollar sign, backquote or backslash.
 """
 
 #: Defines Applied(Replica): the index of the last log entry that a replica has applied, or -1 if it is offline.
@@ -232,7 +234,7 @@ IsMessage = fun(Field) -> is_tuple(Field) andalso lists:member(element(1, Field)
 ReadPage = fun
     ReadPage(Reader, [Index | Later] = Unread, Visit) ->
         case catch ra_log_reader:sparse_read(Reader, [Index], []) of
-            {[{Index, _, {'$usr', _, Command, _}}], Moved} ->
+            {[{Index, _, {_, _, Command, _}}], Moved} ->
                 [Message] = lists:filter(IsMessage, tuple_to_list(Command)),
                 Visit(Message),
                 ReadPage(Moved, Later, Visit);
