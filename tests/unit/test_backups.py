@@ -6,6 +6,7 @@ import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.backups import archive
 from ansible_collections.celery_platform.stack.plugins.modules import redis_backup_record, redis_backup_store
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import backup_reports as backups
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.backup import RefusedError, combine
 
 from support import preflight
 
@@ -154,3 +155,10 @@ def test_deploy_installs_age_where_a_backup_of_rabbitmq_needs_it(tmp_path, broke
     site = preflight.site(tmp_path, groups, celery_broker=broker, redis_backup_recipients=recipients)
 
     assert [host for host in ("queue", "app") if site.value("__site.backup_packages", host) == ["age"]] == hosts
+
+
+def test_failure_to_save_rabbitmq_is_not_blamed_on_redis():
+    planned = {"redis": "host1", "rabbitmq": "host1"}
+
+    with pytest.raises(RefusedError, match="because RabbitMQ on host1 could not be saved"):
+        combine({}, planned=planned, data={}, applications=[], redis_path="", redis={}, rabbitmq={"host1": {"failed": True}}, described={})

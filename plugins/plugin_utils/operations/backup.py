@@ -120,7 +120,8 @@ def combine(
         described: those of `_save_application`.
     """
     results: list[tuple[str, Facts]] = []
-    for broker, by_host in (("redis", redis), ("rabbitmq", rabbitmq)):
+    # In the order of the playbook: a host that fails to save RabbitMQ does not attempt to save Redis.
+    for broker, by_host in (("rabbitmq", rabbitmq), ("redis", redis)):
         if host := planned[broker]:
             if "saved" not in by_host.get(host, {}):
                 raise RefusedError(f"No backup was created, because {TITLES[broker]} on {host} could not be saved.")
