@@ -13,6 +13,8 @@ from .erlang import script
 
 #: How many queues one message lists.
 LISTED = 20
+#: Seconds that Erlang tries to connect to a silent host (net_setuptime). RabbitMQ waits that long for each replica that it deletes there.
+CONNECT_TIME = 7
 QUORUM, CLASSIC = "rabbit_quorum_queue", "rabbit_classic_queue"
 
 
@@ -79,12 +81,13 @@ class Departure:
 
     def move_replicas(self) -> None:
         """Give each quorum queue a replica on every remaining node that runs, and then delete its replicas on the leaving nodes."""
-        if not self.check():
+        queues = self.check()
+        if not queues:
             return
         wait_for(self._grow, START_TIME, "the remaining nodes did not get a replica of each queue")
         positions = {(queue.vhost, queue.name): max(queue.applied.values(), default=0) for queue in self._quorum_queues()}
         wait_for(lambda: self._have_reached(positions), START_TIME, "the new replicas did not catch up")
-        wait_for(self._shrink, START_TIME, "the queues did not give up their replicas on the leaving nodes")
+        wait_for(self._shrink, self._shrink_time(queues), "the queues did not give up their replicas on the leaving nodes")
 
     def forget(self, node: str) -> None:
         """Stop a node whose replicas have moved, and remove it from the cluster."""
@@ -153,8 +156,13 @@ class Departure:
             self.rabbit("eval", script(programs.APPLIED_INDEX, programs.TRANSFER_LEADERS, Moves=moves), seconds=START_TIME)
             return False
         node = next(node for node in self.leaving if any(node in queue.members for queue in queues))
-        self.rabbit("shrink", node, tool="rabbitmq-queues", seconds=START_TIME)
+        self.rabbit("shrink", node, tool="rabbitmq-queues", seconds=self._shrink_time(queues))
         return False
+
+    def _shrink_time(self, queues: Sequence[Queue]) -> int:
+        """Return the seconds that deleting the leaving replicas may take. A stopped node's host may be off, or have closed its ports."""
+        stopped = set(self.leaving) - self.running
+        return START_TIME + CONNECT_TIME * sum(len(queue.members & stopped) for queue in queues)
 
 
 def _listed(queues: Sequence[Queue]) -> str:
