@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import stat
 from pathlib import Path
 
 
 def close_environment_files(top: str, current: str) -> None:
-    """Make `celery.env` private in the revisions that are kept for a rollback. Raises OSError.
+    """Make `celery.env` as private in the other revisions as in the revision `current`. Raises OSError.
 
-    The revision `current` is left alone, because a changed mode would restart its services.
+    A host that has returned to a revision of 0.9.0 keeps its mode, because a change would restart the services.
     """
-    for file in Path(top).glob("revisions/*/celery.env"):
-        if file.parent.name != current:
-            file.chmod(0o600)
+    modes = {file: stat.S_IMODE(file.stat().st_mode) for file in Path(top).glob("revisions/*/celery.env")}
+    allowed = modes.get(Path(top, "revisions", current, "celery.env"), 0o600)
+    for file, mode in modes.items():
+        file.chmod(mode & allowed)
