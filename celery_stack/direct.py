@@ -51,7 +51,7 @@ def _load_ansible() -> None:
     from ..plugins.plugin_utils import ansible_patches
 
     # Otherwise Ansible's loader would compile the session's modules before a vars plugin turns on the controller's cache.
-    ansible_patches.apply()
+    ansible_patches.cache_imports_early()
 
 
 @functools.cache

@@ -27,6 +27,7 @@ PACKAGE = f"ansible_collections.{COLLECTION}."
 OWN_VARS_FILE = "{{ lookup('celery_platform') }}"
 
 
+@functools.cache
 def cache_imports() -> None:
     """Keep the bytecode of the collection's Python files, which Ansible's loader compiles in each run and in each worker."""
     from ansible.utils.collection_loader._collection_finder import _AnsibleCollectionPkgLoaderBase as Loader

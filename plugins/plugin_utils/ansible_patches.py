@@ -11,7 +11,7 @@ import functools
 import itertools
 import operator
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -28,12 +28,18 @@ def are_allowed() -> bool:
     return __version__.startswith(TESTED_VERSIONS) and bool(boolean(os.environ.get("CELERY_PLATFORM_PATCH_ANSIBLE") or True))
 
 
+def cache_imports_early() -> None:
+    """Apply only the cache of compiled modules. It warns of nothing, because a playbook may follow in another process."""
+    if are_allowed() and not ansible_internals.COMPILED_IMPORTS.changed_names():
+        ansible_caches.cache_imports()
+
+
 @functools.cache
 def apply() -> bool:
     """Apply all patches once, and return whether they are active."""
     if not are_allowed():
         return False
-    patches = {
+    patches: dict[ansible_internals.Feature, Callable[[], None]] = {
         ansible_internals.SHARED_VALUES: _share_immutable_values,
         ansible_internals.RENDERED_VARIABLES: _cache_rendered_variables,
         ansible_internals.COMPILED_IMPORTS: ansible_caches.cache_imports,
