@@ -5,8 +5,9 @@ import shlex
 
 import pytest
 import yaml
+from ansible.template import Templar, trust_as_template
 
-from support import preflight
+from support import REPOSITORY, preflight
 
 
 def container_site(folder, *options):
@@ -57,3 +58,16 @@ def test_compose_names_runc_where_the_default_runtime_denies_signals(tmp_path, s
     services = yaml.safe_load(site.render("compose/templates/compose.yml.j2"))["services"].values()
 
     assert {service.get("runtime") for service in services} == {runtime}
+
+
+@pytest.mark.parametrize("in_container", [False, True])
+def test_new_host_runs_build_commands_only_without_containers(in_container):
+    """The module needs python3-packaging, which a container's host lacks."""
+    tasks = yaml.safe_load((REPOSITORY / "roles/celery_app/tasks/check.yml").read_text())
+    conditions = next(task["when"] for task in tasks if "celery_platform.stack._build_commands" in task)
+    application = {"joins": True, "keeps_release": False, "in_container": in_container}
+    templar = Templar(variables={"celery_app_build_commands": [], "__celery_app": application})
+
+    runs = all(templar.evaluate_conditional(trust_as_template(condition)) for condition in conditions)
+
+    assert runs is not in_container

@@ -9,7 +9,8 @@
     release: "{{ __celery_app.next }}/release"
     user: "{{ celery_app_user }}"
   when:
-    # A copied release brings its own commands.
+    # A copied release brings its own commands. An image has none, and its host lacks the packages that this module imports.
+    - not __celery_app.in_container
     - celery_app_build_commands | length > 0 or (__celery_app_rollback is not defined and __celery_app.joins)
     - __celery_app_rollback is defined or not __celery_app.keeps_release
 
