@@ -120,7 +120,7 @@ FEATURES = [
     Feature("Start a worker with a week of N task names", 10, _start, _REDIS, is_in_celery=False),
     Feature(f"Send {BEAT_TASKS:,} periodic tasks from N entries", 200, _beat, _REDIS),
     Feature("The same with several beats", 200, partial(_beat, BEAT_LOCKED_SCHEDULER=""), _REDIS),
-    *_commands("dead", ("Redis", "RabbitMQ"), "dead-letters groups", "dead-letters replay ID", "dead-letters replay --all"),
+    *_commands("dead", ("Redis", "RabbitMQ"), "dead-letters groups", "dead-letters replay ID", "dead-letters replay --all --yes"),
     *_commands("countdown", _REDIS, "scheduled list", "revoke ID"),
     *_commands("numbered", _REDIS, "backlog count", "task ID", "check --waiting"),
     Feature("The preflight of N applications", PREFLIGHT_SIZE, _preflight, _REDIS, is_in_celery=False),
