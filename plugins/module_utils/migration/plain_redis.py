@@ -8,8 +8,9 @@ from __future__ import annotations
 import json
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from ..formats.layout import ANY_RESULT, UNACKED
@@ -27,7 +28,8 @@ from ..formats.plain_layout import (
 from ..redis.client import Client, RedisError
 from ..redis.contents import keys, parsed, scan, task_lists
 from ..redis.lockouts import other_clients
-from ..redis.survey import PAGE, TIMEOUT
+from ..redis.paging import MAX_BYTES, MAX_MESSAGES
+from ..redis.survey import TIMEOUT
 from .plain_celery import CONNECTED, CONSUMER, CONTROL_QUEUE, ELSEWHERE, Contents, Source
 
 RESULT_KEY = re.compile(r"(.*?)celery-task(set)?-meta-.+?(\.[a-z])?", re.DOTALL)
@@ -52,6 +54,21 @@ def client_uses(source: Source) -> dict[str, str]:
             consumes = found.get("cmd") == "brpop" or found.get("psub", "0") != "0"
             uses[found["addr"]] = ELSEWHERE if int(found["db"]) != int(source.database) else CONSUMER if consumes else CONNECTED
     return uses
+
+
+def in_pages(read: Callable[[int, int], Sequence[bytes | None]], count: int) -> Iterator[Any]:
+    """Yield `count` messages, which `read` returns from a start until before a stop.
+
+    A plain Celery's user may not run scripts, so each page's length follows from the bytes of the previous page.
+    """
+    start, length = 0, 1
+    while start < count:
+        stop = min(start + length, count)
+        page = read(start, stop)
+        yield from page
+        size = sum(len(message or b"") for message in page)
+        fitting = MAX_BYTES * length // (size + 1)
+        start, length = stop, max(1, min(4 * length, fitting, MAX_MESSAGES))
 
 
 class PlainRedis:
@@ -103,9 +120,12 @@ class PlainRedis:
         names = [self._prefix + key for key in queue_lists(queue)]
         return [key for key, kind in zip(names, self._client.pipeline(("TYPE", key) for key in names), strict=True) if kind == "list"]
 
-    def _in_pages(self, commands: list[tuple[str, str, Any]]) -> Iterator[Any]:
-        for offset in range(0, len(commands), PAGE):
-            yield from self._client.pipeline(commands[offset : offset + PAGE])
+    def _oldest(self, key: str, start: int, stop: int) -> Any:
+        # Producers push at the head, so positions that count from the tail are exact once the workers have stopped.
+        return self._client("LRANGE", key, -stop, -start - 1)
+
+    def _values(self, key: str, fields: Sequence[bytes], start: int, stop: int) -> Any:
+        return self._client.pipeline(("HGET", key, field) for field in fields[start:stop])
 
     def count(self, contents: Contents, queues: Iterable[str], most: int | None) -> None:
         """Add the tasks in these queues, and all unacknowledged tasks. At most `most` messages of each list are read."""
@@ -120,17 +140,15 @@ class PlainRedis:
         for queue in queues:
             for key in self._lists(queue):
                 length, before = self._client("LLEN", key), contents.queued[queue]
-                # Producers push at the head, so positions that count from the tail are exact once the workers have stopped.
-                offsets = range(0, min(length, most or length), PAGE)
-                for offset in offsets:
-                    for text in self._client("LRANGE", key, -offset - PAGE, -offset - 1):
-                        add(contents.queued, queue, parsed(text))
-                if (unread := length - len(offsets) * PAGE) > 0 and contents.queued[queue] > before:
+                read = min(length, most or length)
+                for text in in_pages(partial(self._oldest, key), read):
+                    add(contents.queued, queue, parsed(text))
+                if (unread := length - read) > 0 and contents.queued[queue] > before:
                     contents.queued[queue] += unread
                     contents.uninspected[queue] += unread
         key = self._prefix + UNACKED
         tags = self._client("HKEYS", key) if self._client("TYPE", key) == "hash" else ()
-        for text in self._in_pages([("HGET", key, tag) for tag in tags]):
+        for text in in_pages(partial(self._values, key, tags), len(tags)):
             if record := unacknowledged(parsed(text), self._bindings):
                 add(contents.unacknowledged, record[1], record[0])
 
