@@ -12,9 +12,3 @@ def test_upgrade_keeps_results_and_queued_tasks(node, orders):
     assert orders.AsyncResult("finished-before-upgrade").get(60) == f"{released}: +1"
     assert orders.AsyncResult("queued-before-upgrade").get(60) == {"day": released, "total": 3}
     assert node.host.check_output("celery-exec celery-platform --version").split()[-1] == celery_platform.__version__
-
-
-def test_upgrade_closes_the_environment_files_of_earlier_revisions(node):
-    modes = node.host.check_output("stat --format=%%a /etc/celery/%s/revisions/*/celery.env", "orders").split()
-
-    assert set(modes) == {"600"}

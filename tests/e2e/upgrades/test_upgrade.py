@@ -64,6 +64,8 @@ CASES = {
     "5d0b758-sentinel-rabbitmq": Case("5d0b758", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
     "409627a-redis": Case("409627a", "celery-orders-worker@batch"),
     "409627a-sentinel-rabbitmq": Case("409627a", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
+    "50fc5cc-redis": Case("50fc5cc", "celery-orders-worker@batch"),
+    "50fc5cc-sentinel-rabbitmq": Case("50fc5cc", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
 }
 
 
