@@ -67,7 +67,7 @@ def run(request: Request) -> int:
             file.unlink()
             click.echo("".join(f"{line}\n" for line in asked["summary"]), err=True)
             if not sys.stdin.isatty():
-                first = {f"--{one['option']}": one["choices"][0] if one["choices"] else "VALUE" for one in asked["questions"]}
+                first = {one["flag"]: one["choices"][0] if one["choices"] else "VALUE" for one in asked["questions"]}
                 command = shlex.join([paths.program(), *sys.argv[1:], *(word for pair in first.items() for word in pair)])
                 advice = f"Nothing was written. For example, run:\n  $ {re.sub(r'(?<=://)[^/ ]*@', '', command)}"
                 raise project.UsageError("\n".join([*(question["text"] for question in asked["questions"]), advice]))
@@ -75,5 +75,5 @@ def run(request: Request) -> int:
             question = asked["questions"][0]
             choices = {str(number): choice for number, choice in enumerate(question["choices"], 1)}
             click.echo("\n".join([question["problem"], *(f"  {number}. {choice}" for number, choice in choices.items())]), err=True)
-            answer = click.prompt(f"Enter {'a number, or ' if choices else ''}a value for --{question['option']}", err=True).strip()
+            answer = click.prompt(f"Enter {'a number, or ' if choices else ''}a value for {question['flag']}", err=True).strip()
             values[f"init_{question['option']}"] = choices.get(answer, answer)

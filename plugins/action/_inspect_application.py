@@ -15,6 +15,7 @@ from ansible_collections.celery_platform.stack.plugins.action import generate_se
 from ansible_collections.celery_platform.stack.plugins.callback.progress import OUTPUT
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requirements_file import BadRequirements
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.text import one_line
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.direct import os_release
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import initialization
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import Answers, InspectionError
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.variable_files import EditError
@@ -45,7 +46,7 @@ class ActionModule(ActionBase):
             (found,) = error.args
             if not arguments["questions"]:
                 raise AnsibleActionFail(f"{found.questions[0]} Nothing was written.") from None
-            questions = [asdict(one) | {"problem": one_line(one.problem), "text": str(one)} for one in found.questions]
+            questions = [asdict(one) | {"problem": one_line(one.problem), "text": str(one), "flag": one.flag} for one in found.questions]
             Path(arguments["questions"]).write_text(json.dumps({"summary": found.summary, "questions": questions}))
             return result | {"asks": True}
         except (InspectionError, EditError, BadRequirements, OSError) as error:
@@ -88,6 +89,7 @@ class ActionModule(ActionBase):
             arguments["options"],
             self._loader._vault.secrets or (),
             lambda: generator.run(task_vars=task_vars),
+            os_release.system_of,
             is_check=self._task.check_mode,
             asks=bool(arguments["questions"]),
             announce=self._announce,

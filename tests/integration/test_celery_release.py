@@ -19,6 +19,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from ansible_collections.celery_platform.stack.plugins.module_utils.builds import kept_archive
+from ansible_collections.celery_platform.stack.plugins.module_utils.builds.project_install import NAME_FILE
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requirements_file import (
     needs_of,
     parse,
@@ -30,6 +32,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.sources impo
 from ansible_collections.celery_platform.stack.plugins.module_utils.sources.archive import contents, pack
 from ansible_collections.celery_platform.stack.plugins.module_utils.sources.commits import commit_of
 from ansible_collections.celery_platform.stack.plugins.module_utils.sources.dependencies import constraints_for, required
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources.packing import Request, pack_release
 from ansible_collections.celery_platform.stack.plugins.module_utils.sources.repository import fetch
 from ansible_collections.celery_platform.stack.plugins.module_utils.sources.selection import chosen_files, environment_files, names_of
 from packaging.requirements import Requirement
@@ -480,6 +483,27 @@ def test_unreadable_ignored_file_is_named_and_does_not_fail_the_release(source: 
     monkeypatch.setattr(os, "access", lambda path, mode: Path(path).name != "secrets.yml" and access(path, mode))
 
     assert "lack them: secrets.yml" in exclusions.ignored_settings(source, chosen_files(source), ())
+
+
+def test_archive_has_the_directorys_name_but_the_id_ignores_it(tmp_path: Path, source: Path, runtime: Path) -> None:
+    write(source, {"requirements.txt": "celery==5.7.0\n", "setup.py": ""})
+    ids = set()
+    for name in ("first", "second"):
+        source = source.rename(tmp_path / name)
+        release = pack_release(Request(source, source / "requirements.txt", runtime, tmp_path / "cache"), print)
+        ids.add(release.id)
+        assert kept_archive.read(Path(release.archive), NAME_FILE) == {NAME_FILE: name}
+
+    assert len(ids) == 1
+
+
+def test_tracked_sample_is_part_of_the_source(tmp_path: Path) -> None:
+    write(tmp_path, dict.fromkeys((".env", ".env.prod", ".env.example", "shop/.env.dist", ".env.d/a.example"), ""))
+    git(tmp_path, "init", "--quiet")
+    git(tmp_path, "add", ".")
+    write(tmp_path, {".env.mine.example": ""})
+
+    assert chosen_files(tmp_path) == [tmp_path / ".env.example", tmp_path / "shop/.env.dist"]
 
 
 def test_environment_files_are_named_and_can_be_asked_for(source: Path, runtime: Path) -> None:

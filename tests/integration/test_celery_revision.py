@@ -178,6 +178,7 @@ def test_failed_check_names_the_setting_for_a_missing_library(tmp_path: Path, sy
         ("Dockerfile", "# base\nFROM docker.io/library/python:3.12-slim AS build\n", True),
         ("Dockerfile", "FROM python:3.13\n", False),
         ("Dockerfile", "FROM debian\n", False),
+        ("Dockerfile", "FROM python:3.10\n", False),
         (".python-version", "3.12.4\n", True),
     ],
 )
@@ -188,4 +189,6 @@ def test_who_deploys_an_application_for_another_python_is_told_so(
     for path, content in ((release / "app" / name, text), (release / "venv/pyvenv.cfg", "home = /usr/bin\nversion = 3.13.5\n")):
         path.parent.mkdir(parents=True)
         path.write_text(content)
-    assert ("requires Python 3.12" in failed_check(tmp_path, systemd, "ModuleNotFoundError: No module named 'cgi'\n")) == told
+    assert (
+        "If that causes the error, set celery_app_python" in failed_check(tmp_path, systemd, "ModuleNotFoundError: No module named 'cgi'\n")
+    ) == told

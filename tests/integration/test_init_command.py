@@ -30,6 +30,8 @@ LAB = "--lab", f"--python=3.{max(MINORS, default=sys.version_info.minor)}"
 @pytest.fixture(autouse=True)
 def _tools(monkeypatch):
     monkeypatch.setenv("UV_PYTHON_DOWNLOADS", "never")
+    # --host must not contact the example addresses.
+    monkeypatch.setenv("ANSIBLE_SSH_COMMON_ARGS", "-F none -o ProxyCommand=false")
     monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}:{os.environ['PATH']}")
 
 
@@ -200,6 +202,33 @@ def test_pin_that_blocks_an_upgrade_is_named(tmp_path):
 
 PACKAGED = "[build-system]\nrequires = ['setuptools']\n[project]\nname = 'shop'\nversion = '1'\n"
 UNBUILDABLE = "[build-system]\nrequires = []\nbuild-backend = 'missing_backend'\n"
+SCRIPTS = "[project]\nname = 'shop'\nversion = '1'\nscripts = {shop = 'shop:mail'}\n"
+
+
+@has_debians_python
+def test_project_that_is_never_built_is_ready_and_keeps_its_sample(tmp_path):
+    files = {"requirements.txt": "celery==5.7.0\n", "pyproject.toml": UNBUILDABLE, ".env.example": "REGION=eu\n"}
+    write(tmp_path, files | {"shop.py": f"open('.env.example').close()\n{APPLICATION}"})
+
+    _, output = init(tmp_path, *LAB, "--env-file=.env.example")
+
+    assert ("Ready to deploy" in output, "missing_backend" in output) == (True, True), output
+    settings = yaml.safe_load((tmp_path / "celery-stack/inventory/group_vars/all/main.yml").read_text())
+    assert (settings["celery_app_install"], "celery_app_exclude" in settings) == (False, False)
+
+
+@pytest.mark.slow
+@has_debians_python
+def test_printed_command_chooses_between_launch_files_for_later_runs_too(tmp_path):
+    files = {"Procfile": "w: celery -A shop worker -c 8", "Procfile.staging": "w: celery -A shop worker -c 1"}
+    write(tmp_path, files | {"requirements.txt": "celery==5.7.0\n", "shop.py": APPLICATION})
+
+    status, output = init(tmp_path, *LAB)
+    assert (status, advice(output)[0].endswith("--launch-file Procfile")) == (2, True), output
+
+    init(tmp_path, *LAB, "--launch-file=Procfile.staging")
+    assert "Ready to deploy" in (output := init(tmp_path)[1]), output
+    assert "concurrency: 1" in (tmp_path / "celery-stack/inventory/group_vars/all/main.yml").read_text()
 
 
 @has_debians_python
@@ -228,7 +257,7 @@ def test_rehearsal_builds_the_release_as_a_deploy_does(tmp_path, monkeypatch):
 def test_rehearsal_uses_the_operators_edits(tmp_path):
     source = f"import os\n{APPLICATION}app.conf.task_always_eager = os.getenv('SHOP_EAGER') != 'never'\n"
     source += "app.conf.beat_schedule = {'daily': {'task': 'shop.mail', 'schedule': 86400}}\n"
-    files = {"requirements.txt": "celery==5.7.0\n", "hosts.txt": "celery==5.7.0\nidna==3.10\n", "pyproject.toml": UNBUILDABLE}
+    files = {"requirements.txt": "celery==5.7.0\n", "hosts.txt": "celery==5.7.0\nidna==3.10\n", "pyproject.toml": UNBUILDABLE + SCRIPTS}
     shop = write(tmp_path / "shop", files | {"shop.py": source})
     (command,) = advice(init(shop, *LAB)[1])
     follow(shop, command.replace("VALUE", "never"))
@@ -239,7 +268,7 @@ def test_rehearsal_uses_the_operators_edits(tmp_path):
 
     _, output = init(shop)
 
-    assert re.findall(r"(?m)^ +\d\. ([^.]*)", output) == ["The application's own package cannot be built"], output
+    assert re.findall(r"(?m)^ +\d\. ([^.:]*)", output) == ["The application's own package cannot be built"], output
     assert (advice(output), "starts beat" in output, "missing_backend" in output) == ([], False, True)
 
     main.write_text(main.read_text() + "celery_app_install: false\n")

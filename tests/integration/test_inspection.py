@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import shutil
+import socket
 import subprocess
 import sys
 import sysconfig
@@ -18,6 +19,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection i
     evidence,
     installation,
     inventory,
+    loading,
     native,
     proposal,
 )
@@ -45,6 +47,7 @@ import os
 from pathlib import Path
 SECRET_KEY = os.environ["TALKS_SECRET_KEY"]
 PAYMENT_ACCOUNT = os.environ["PAYMENT_ACCOUNT"]
+INSTALLED_APPS = ["django.contrib.contenttypes"]
 MEDIA_ROOT = Path(__file__).parents[1] / "uploads"
 DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}}
 STATIC_ROOT = os.getenv("TALKS_STATIC_ROOT", Path(__file__).parent / "static")
@@ -239,7 +242,7 @@ def test_site_keeps_its_settings_if_the_workers_have_their_own(tmp_path):
 
 @only_in_test_all
 def test_sample_values_load_the_application_but_are_not_deployed(tmp_path):
-    files = {"shop.py": f"import os\nint(os.environ.get('LIMIT'))\n{INSTANCE}{TASK}", ".env.example": "LIMIT=3\n"}
+    files = {"shop.py": f"import os\nint(os.environ['LIMIT'])\n{INSTANCE}{TASK}", ".env.example": "LIMIT=3\n"}
     found = inspect(tmp_path, files)
 
     assert "does not start without LIMIT" in str(found.obstacles)
@@ -518,7 +521,7 @@ def test_compilation_at_run_time_needs_its_allowance(tmp_path):
     allowed = inspect(tmp_path / "allowed", application(compiles), inventory={"celery_app_sandbox_allow": ["jit"]}).obstacles
 
     can_refuse = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) >= (6, 3)
-    assert (["Add jit to celery_app_sandbox_allow" in obstacle.text for obstacle in refused], allowed) == ([True] * can_refuse, [])
+    assert (["add jit to celery_app_sandbox_allow" in obstacle.text for obstacle in refused], allowed) == ([True] * can_refuse, [])
 
 
 def test_write_outside_the_sandbox_is_an_obstacle(tmp_path):
@@ -578,3 +581,79 @@ def test_failure_to_describe_the_application_is_not_its_obstacle(tmp_path):
     assert found.obstacles == []
     assert "1, such as shop.celery.mail" in str(found.summary)
     assert "init could not read Django's settings" in str(found.unchecked)
+
+
+def test_error_is_shown_instead_of_a_question(tmp_path):
+    found = inspect(tmp_path, FACTORY | {"shop/__init__.py": "RATE = undefined_rate"})
+
+    assert (found.questions, "several Celery applications" in str(found.undecided)) == ([], False)
+    assert "undefined_rate" in found.obstacles[0].text
+
+
+def test_question_has_the_error_of_the_more_likely_candidate(tmp_path):
+    found = inspect(tmp_path, {"shop.py": INSTANCE + TASK, "celery_worker.py": "from shop import celery\nundefined_rate"})
+
+    assert ["undefined_rate" in question.problem for question in found.questions] == [True]
+
+
+def test_files_that_disagree_are_an_obstacle_until_one_is_chosen(tmp_path):
+    found = inspect(tmp_path, application() | {"Procfile": "w: celery -A shop worker -c 8", "Procfile.uat": "w: celery -A shop worker -c1"})
+
+    assert [question.choices for question in found.questions] == [["Procfile", "Procfile.uat"]]
+    assert ["--launch-file" in text for text, _ in found.obstacles] == [True]
+
+
+@pytest.mark.skipif(not loading._isolation(), reason="needs unshare")
+def test_failure_names_the_missing_network_and_the_option_supplies_it(tmp_path):
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        connects = f"import socket\ntry: socket.create_connection({server.getsockname()})\nexcept OSError: raise RuntimeError from None"
+        (obstacle,) = inspect(tmp_path / "isolated", application(connects), is_lab=True).obstacles
+        connected = inspect(tmp_path / "connected", application(connects), is_lab=True, network=True)
+
+    assert [part for part in ("has no network", "add --network", "read-only") if part not in obstacle.text] == []
+    assert connected.obstacles == []
+
+
+@pytest.mark.parametrize(
+    ("name", "given", "withheld"),
+    [
+        ("DB_HOST", {"DB_TYPE": "postgresql"}, "db"),
+        ("SHOP_STORE", {}, "postgresql://db/shop"),
+    ],
+)
+def test_lab_supplies_the_database_that_it_withholds(tmp_path, name, given, withheld):
+    files = application(f"def connect(): return os.environ.copy()['{name}']")
+
+    found = inspect(tmp_path, files, ["psycopg2"], is_lab=True, variables=given, stand_ins=importing.stand_ins({name: withheld}))
+
+    assert ("lab_postgresql_password" in found.settings, name in found.variables()) == (True, True)
+
+
+def test_blank_address_is_no_database(tmp_path):
+    found = inspect(tmp_path, application("os.environ['DATABASE_URL']"), ["psycopg2"], variables={"DATABASE_URL": ""})
+
+    assert [command for _, command in found.obstacles] == ["celery-stack variables set DATABASE_URL"]
+
+
+@pytest.mark.parametrize(
+    ("heads", "expected"),
+    [("INFO [alembic] no heads", None), ("a1 (head)", ["alembic upgrade head"]), ("a1 (x) (head)\nb2 (head)", ["alembic upgrade heads"])],
+)
+def test_alembic_runs_only_if_it_has_revisions(tmp_path, heads, expected):
+    write(tmp_path, {"release/venv/bin/alembic": f"#!/bin/sh\necho '{heads}'\n"})
+    (tmp_path / "release/venv/bin/alembic").chmod(0o755)
+
+    assert inspect(tmp_path, application() | {"alembic.ini": ""}).settings.get("celery_app_deploy_commands") == expected
+
+
+def test_django_project_without_migrations_is_not_migrated(tmp_path):
+    settings = "DATABASES = {'default': {'ENGINE': 'django.db.backends.sqlite3', 'NAME': ':memory:'}}"
+
+    assert "celery_app_deploy_commands" not in inspect(tmp_path, DEVELOPMENT | {"shop/settings/dev.py": settings}).settings
+
+
+def test_task_module_that_is_imported_under_another_name_is_not_missed(tmp_path):
+    files = application("import sys", "sys.path.append(os.path.abspath('apps'))", "import chores")
+    files["apps/chores.py"] = "from celery import shared_task\n@shared_task\ndef tidy(): pass"
+
+    assert "did not import" not in str(inspect(tmp_path, files).unchecked)

@@ -8,6 +8,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection i
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import Answers
 
 from support.build_site import write
+from support.private_server import commit
 from support.targets import slow_cases
 
 PROJECT = """
@@ -74,3 +75,50 @@ def test_files_that_hatch_moves_into_the_package_are_installed(tmp_path, table):
 
     assert (found.failure, found.build_error) == (None, "")
     assert subprocess.check_output([found.venv / "bin/python", "-I", "-c", SHOW], text=True).split() == ["1.0", "2"]
+
+
+def installed(tmp_path, name, files):
+    source = write(tmp_path / name, {"requirements.txt": "celery==5.7.0\n", **files})
+    commit(source)
+    (tmp_path / "work").mkdir()
+    found = installation.install(str(source), tmp_path / "work", Answers(python=f"3.{sys.version_info.minor}", is_lab=True))
+    assert (found.failure, found.build_error) == (None, "")
+    return lambda code: subprocess.check_output([found.venv / "bin/python", "-I", "-c", code], stderr=subprocess.STDOUT, text=True).strip()
+
+
+JOBS = "from celery import Celery\napp = Celery()\n"
+
+
+def test_project_that_names_its_own_directory_is_built_under_that_name(tmp_path):
+    build = '[build-system]\nrequires = ["poetry-core"]\nbuild-backend = "poetry.core.masonry.api"\n'
+    project = '[tool.poetry]\nname = "shop"\nversion = "1"\npackages = [{include = "server", from = ".."}]\n'
+
+    python = installed(tmp_path, "server", {"pyproject.toml": build + project, "__init__.py": "", "jobs.py": JOBS})
+
+    assert python("import server.jobs, importlib.metadata as m; print(m.version('shop'))") == "1"
+
+
+@pytest.mark.parametrize(
+    ("backend", "table"),
+    [
+        ("pdm", '[tool.pdm.build]\neditable-backend = "editables"'),
+        *slow_cases(("hatch", "[tool.hatch.build]\ndev-mode-exact = true")),
+    ],
+)
+def test_installation_in_place_that_cannot_be_imported_gives_way_to_a_wheel(tmp_path, backend, table):
+    project = PROJECT.format(**BACKENDS[backend]) + table
+
+    python = installed(tmp_path, "shop", {"pyproject.toml": project, "src/shop/__init__.py": "", "src/shop/jobs.py": JOBS})
+
+    assert python("import shop.jobs; print(shop.__name__)") == "shop"
+
+
+@pytest.mark.slow
+def test_pbr_gets_the_version_from_git(tmp_path):
+    files = {
+        "setup.py": "import setuptools\nsetuptools.setup(setup_requires=['pbr'], pbr=True)\n",
+        "setup.cfg": "[metadata]\nname = shop\n[files]\npackages = shop\n",
+        "shop/__init__.py": JOBS,
+    }
+
+    assert installed(tmp_path, "shop", files)("import importlib.metadata as m; print(m.version('shop'))") in ("1", "1.0.0")

@@ -17,7 +17,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.formats.rele
 
 from support.build_site import BACKEND, UV, Site, borrow_pip, offline_site, project, write
 from support.private_server import commit, serve
-from support.targets import only_in_test_all
+from support.targets import only_in_test_all, slow_cases
 
 REQUIREMENTS = "tool==1.0\n"
 EDITS = itertools.count(2)
@@ -260,3 +260,14 @@ def test_git_requirement_is_reused_only_if_it_names_a_commit(site: Site) -> None
         first = deploy(site, pinned)
         server.given.clear()
         assert (shares(first, deploy(site, pinned)), server.given) == (True, [])
+
+
+@pytest.mark.parametrize("uv", ["", *slow_cases(UV)], ids=["pip", "uv"])
+def test_wheel_that_needs_the_directorys_name_is_not_shared_as_a_dependency(site: Site, uv: str) -> None:
+    releases = []
+    for version in ("1.0", "2.0"):
+        write(site.source, project("shop", version) | {"backend.py": f"import os\nassert os.getcwd().endswith('/server')\n{BACKEND}"})
+        releases.append(deploy(site, uv=uv, directory_name="server"))
+
+    assert (shares(*releases), site.version("shop")) == (True, "2.0")
+    assert len(list(installed(site.release, "").glob("shop-*.dist-info"))) == 1

@@ -4,6 +4,7 @@ import os
 
 import pytest
 from ansible_collections.celery_platform.stack.celery_stack import init, project
+from ansible_collections.celery_platform.stack.plugins.module_utils.builds.project_install import has_entry_points
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import evidence, installation, manifests, proposal, workers
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import Answers, InspectionError
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories import env_file
@@ -299,3 +300,66 @@ def test_poetry_project_without_a_lock_file_is_not_sent_to_uv(tmp_path):
 
     with pytest.raises(InspectionError, match="Run `poetry lock` there"):
         installation._dependencies(found)
+
+
+def test_required_reference_is_expanded_and_secrets_keep_their_dollars(tmp_path):
+    secrets = {"HASH": "$2b$12$abc", "OPEN": "a${b", "ODD": "x${y:z}"}
+    lines = ["A=1", "B=${A:?set it}-${A?}", "C='${A:?}'", *(f"{name}={value}" for name, value in secrets.items())]
+    write(tmp_path, {".env": "\n".join(lines)})
+
+    assert env_file.read(tmp_path / ".env") == {"A": "1", "B": "1-1", "C": "${A:?}", **secrets}
+
+
+@pytest.mark.parametrize("value", ["${UNSET:?hunter2}", "${EMPTY:?hunter2}", "${EMPTY:+hunter2}", "${A:=hunter2}", "${A:-${EMPTY}}"])
+def test_expression_is_never_imported_as_text(tmp_path, value):
+    write(tmp_path, {".env": f"EMPTY=\nB={value}"})
+
+    with pytest.raises(EditError, match=r"^Line 2 (?!.*hunter2)"):
+        env_file.read(tmp_path / ".env")
+
+
+def test_name_that_a_service_cannot_get_is_skipped_and_reported(tmp_path):
+    write(tmp_path, {".env": "my-flag=1\napp.name=x\n1ST=x\nab/hunter2+=\nA=${my-flag}"})
+    remarks = []
+
+    assert env_file.read(tmp_path / ".env", warn=remarks.append) == {"A": "1"}
+    assert [remark.split("It names ")[1].split(",")[0] for remark in remarks] == ["my-flag", "app.name", "1ST", "a variable"]
+
+
+@pytest.mark.parametrize(
+    ("system", "files", "expected"),
+    [
+        ("Debian 12", {}, ("3.11", "Debian 12")),
+        ("Debian 12", {".python-version": "3.13"}, ("3.13", "")),
+        ("Ubuntu 24.04", {}, ("3.13", "")),
+    ],
+)
+def test_python_follows_the_hosts_release(tmp_path, system, files, expected):
+    found = installation.Installation(tmp_path, "shop", ".", False, answers=Answers(system=system))
+    found.evidence = evidence.read(write(tmp_path, files).rglob("*"), tmp_path)
+
+    assert (found.python, found.debian) == expected
+
+
+def test_inspection_has_the_files_of_a_release_and_names_the_others(tmp_path):
+    files = {"requirements.txt": "celery", "shop.py": "app = Celery()", ".gitignore": "/keys/\n", "keys/a.pem": "", "__pycache__/a.pyc": ""}
+    shop = write(tmp_path / "shop", files | dict.fromkeys((".env", ".env.example", "live.env"), "A=1"))
+
+    found, _ = installation._copy(shop, "shop", tmp_path / "work", Answers(env_path=shop / "live.env"))
+
+    assert found.left_out == [".env", "keys/", "live.env"]
+    assert (found.directory / ".env.example").exists()
+
+
+@pytest.mark.parametrize(
+    ("files", "expected"),
+    [
+        ({"pyproject.toml": "[project]\nname = 'shop'\n[project.scripts]", "setup.py": "# entry_points={}"}, False),
+        ({"pyproject.toml": "[project.entry-points.plugins]\na = 'b'"}, True),
+        ({"pyproject.toml": "[tool.poetry.plugins.group]\na = 'b'"}, True),
+        ({"setup.py": "setup(entry_points=POINTS)"}, True),
+        ({"setup.cfg": "[options.entry_points]"}, True),
+    ],
+)
+def test_declared_entry_points_are_found(tmp_path, files, expected):
+    assert has_entry_points(write(tmp_path, files)) == expected

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from .required_python import read_toml
+from .toml_file import read_toml
 
 #: pip's build requirements for a project that declares none.
 DEFAULT_BUILDERS = ("setuptools>=40.8.0", "wheel")

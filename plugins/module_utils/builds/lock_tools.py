@@ -10,8 +10,8 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from .required_python import read_toml
 from .requirements_file import BadRequirements, without_logins
+from .toml_file import read_toml
 
 POETRY = ("poetry==2.5.1", "poetry-plugin-export==1.10.1")
 POETRY_1 = ("poetry==1.8.5", "poetry-plugin-export==1.8.0")
@@ -68,7 +68,7 @@ def poetry(path: Path) -> list[str]:
 
     Raises:
         BadRequirements: if it cannot be installed.
-        tomllib.TOMLDecodeError: if pyproject.toml is invalid.
+        InvalidToml: if pyproject.toml is invalid.
     """
     tables = read_toml(path.with_name("pyproject.toml"))
     # Poetry 1 ignores [project]. Poetry 2 reads it, and would call a current lock file stale.

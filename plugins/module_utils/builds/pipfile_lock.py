@@ -6,7 +6,6 @@ import hashlib
 import json
 import os
 import re
-import tomllib
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -16,8 +15,8 @@ from packaging.markers import Marker, default_environment
 from . import lock_sources
 from .local_paths import local_path
 from .lock_sources import Index
-from .required_python import read_toml
 from .requirements_file import BadRequirements, Line, parse, project_name
+from .toml_file import read_toml
 from .url_logins import expand_for_pipenv
 
 RELOCK = "Run `pipenv lock` in its directory, and commit the result"
@@ -67,10 +66,7 @@ def _check_current(path: Path, lock: Mapping[str, Any], warn: Callable[[str], No
     if not pipfile.is_file():
         warn(f"{path.name} could not be compared with its Pipfile, which does not exist. Commit the Pipfile too.")
         return
-    try:
-        tables = read_toml(pipfile)
-    except tomllib.TOMLDecodeError as error:
-        raise BadRequirements(f"Pipfile: is not valid TOML: {error}") from error
+    tables = read_toml(pipfile)
     # If the Pipfile has no source, the digest covers Pipenv's default, which the lock file repeats.
     tables.setdefault("source", [source for source in lock["_meta"].get("sources", ()) if Index(source["url"]).is_pypi])
     # Newer versions of Pipenv normalize the packages' names first.

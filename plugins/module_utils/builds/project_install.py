@@ -13,11 +13,35 @@ VERSION_FILE = "PKG-INFO"
 #: Other backends read it only from these variables.
 VERSION_VARIABLES = ("PDM_BUILD_SCM_VERSION", "POETRY_DYNAMIC_VERSIONING_BYPASS", "UV_DYNAMIC_VERSIONING_BYPASS")
 VERSIONING_TOOL = re.compile(r"(?i)[-_](scm|vcs)|versioningit|(dynamic|git).versioning|\bpbr\b")
+#: The file of a release's archive with the name of the project's directory in the team's checkout. It does not affect the release's ID.
+NAME_FILE = "directory-name.txt"
+#: The directory of a release in which a wheel is built from a copy with that name.
+NAMED_COPIES = "tmp/project"
+
+
+def _text(file: Path) -> str:
+    return file.read_text(errors="replace") if file.is_file() else ""
 
 
 def _setup_script(source: Path) -> str:
-    script = source / "setup.py"
-    return script.read_text(errors="replace") if script.is_file() else ""
+    return _text(source / "setup.py")
+
+
+def directory_name(release: Path) -> str:
+    """Return the name in an unpacked release's NAME_FILE; '' if it has none, or if an installer would not read it as a path."""
+    name = _text(release / NAME_FILE)
+    return name if re.fullmatch(r"\w[\w .+-]*", name) else ""
+
+
+def has_entry_points(source: Path) -> bool:
+    """Return whether a project declares scripts or plugins, which exist only if it is installed."""
+    document = pyproject(source)
+    project, tools = document.get("project", {}), document.get("tool", {})
+    tables = (project, tools.get("poetry", {}), tools.get("flit", {}))
+    keys = {key for table in tables for key, value in table.items() if value}.union(project.get("dynamic", ()))
+    if keys & {"scripts", "gui-scripts", "entry-points", "plugins", "entrypoints"}:
+        return True
+    return bool(re.search(r"(?m)^[^#\n]*\bentry_points\b", _setup_script(source) + "\n" + _text(source / "setup.cfg")))
 
 
 def takes_version_from_git(source: Path) -> bool:

@@ -37,8 +37,6 @@ PRIVATE = REQUIREMENT_FILES
 TOLD = 15
 #: Of pip: the project that it begins with, by name or by the archive of its source.
 BEGUN = re.compile(r"^(?:Collecting |Processing \S*/)([A-Za-z0-9][\w.-]*?)(?=[=<>~!\[; ]|-\d|$)", re.MULTILINE)
-#: The errors of pip and uv for a build backend that predates PEP 660.
-NO_EDITABLE_SUPPORT = re.compile(r"(missing the|no attribute) 'build_editable'|cannot be installed in editable mode")
 #: Of pip: a local location that it could not find.
 IGNORED_LOCATION = re.compile(r"Location '(?:file://)?(/[^']*)' is ignored")
 #: Beside what pip's variables say of indexes, of which it takes the newest version that any has, as pip does.
@@ -160,6 +158,7 @@ class Release:
             self.environment |= SETTINGS_OF_UV | {"UV_PYTHON": str(self.path / "venv/bin/python")}
         self.install_packages(manifest["install"])
         shutil.rmtree(self.path / SOURCE)
+        (self.path / project_install.NAME_FILE).unlink(missing_ok=True)
         shutil.rmtree(self.vendor, ignore_errors=True)
         (self.path / "netrc").unlink(missing_ok=True)
         self.compare()
@@ -190,7 +189,7 @@ class Release:
         self.environment = project_install.version_variables(self.path / "app") | self.environment
         try:
             if not (project_install.can_run_in_place(self.path / "app") and self.install_in_place()):
-                self.pip("install", "--no-deps", "-r", "indexes.txt", SOURCE)
+                self.pip("install", "--no-deps", "-r", "indexes.txt", self.named_source())
         except HostError:
             raise
         except BuildError as error:
@@ -201,22 +200,31 @@ class Release:
             raise BuildError(f"{told}: {error}") from error
 
     def install_in_place(self) -> bool:
-        """Install the source as editable, as uv and Poetry do. Return False if its build backend cannot do that.
+        """Install the source as editable, as uv and Poetry do. Return False if that fails, or if the result cannot be imported.
 
         Raises:
-            BuildError: if the installation fails for another reason.
+            HostError: if the cause is the host or an index.
         """
         # pip would otherwise run `setup.py develop`, which records no files.
         self.environment["PIP_USE_PEP517"] = "1"
         try:
             self.pip("install", "--no-deps", "-r", "indexes.txt", "--editable", "./app")
-        except BuildError as error:
-            if NO_EDITABLE_SUPPORT.search(str(error)):
-                return False
+        except HostError:
             raise
+        except BuildError:
+            return False
         finally:
             del self.environment["PIP_USE_PEP517"]
-        return True
+        return self.run(["venv/bin/python", "-I", "-c", PROBE, "is-importable"]).split()[-1:] == ["true"]
+
+    def named_source(self) -> str:
+        """Return a copy of the source with the name that its directory has in the team's checkout, to which its build may refer."""
+        if not (name := project_install.directory_name(self.path)):
+            return SOURCE
+        # Root must not write there itself, because an earlier build step could have left a link.
+        self.run(["mkdir", "-p", project_install.NAMED_COPIES])
+        self.run(["cp", "-RP", SOURCE, f"{project_install.NAMED_COPIES}/{name}"])
+        return f"./{project_install.NAMED_COPIES}/{name}"
 
     def check_uv_indexes(self, replaces_uv: bool) -> None:
         """Warn if only uv is configured with a private index.
@@ -536,7 +544,7 @@ class Release:
         if failed or ("subprocess-exited-with-error" in output and stopped):
             # The one that pip began with last, where it does not say which.
             wanted = failed[1] if failed else (BEGUN.findall(output) or [""])[-1]
-            if f"./{wanted}" == SOURCE or "build editable" in output or "Obtaining file:" in output:
+            if f"./{wanted}" == SOURCE or f"Processing ./{project_install.NAMED_COPIES}/" in output:
                 return f"the application's build failed:\n{tail}"
             return (
                 f"a package has no wheel for this host's {python}, and cannot be built from source: {wanted}{self.origin(wanted)}. Choose "

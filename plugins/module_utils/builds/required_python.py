@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import tomllib
 import zipfile
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -16,6 +15,7 @@ from packaging.specifiers import InvalidSpecifier, SpecifierSet
 from packaging.utils import InvalidWheelFilename, parse_wheel_filename
 
 from .requirements_file import Line
+from .toml_file import read_toml
 
 POETRY_TERM = re.compile(r"(\^|~=?|[<>!=]=|[<>=])?\s*([0-9]+(?:[.][0-9]+)*)((?:[.][*xX])*)")
 
@@ -50,7 +50,7 @@ def required_python(source: Path, requirements: Path, lines: Sequence[Line], *, 
 
     Raises:
         OSError: if a file cannot be read.
-        tomllib.TOMLDecodeError: if pyproject.toml or uv.lock is invalid.
+        InvalidToml: if pyproject.toml or uv.lock is invalid.
     """
     lock = read_toml(requirements) if requirements.name == "uv.lock" else {}
     constraints = list(_of_project(source, installed) if source.is_dir() else _of_wheel(source))
@@ -63,11 +63,6 @@ def required_python(source: Path, requirements: Path, lines: Sequence[Line], *, 
         "markers": sorted({str(requirement.marker or "") for requirement in wanted}),
         "wheels": {name: pythons for name, pythons in wheels.items() if pythons and "" not in pythons},
     }
-
-
-def read_toml(path: Path) -> dict[str, Any]:
-    """Return the tables of a TOML file, which may start with a byte order mark; empty if the file does not exist."""
-    return tomllib.loads(path.read_text(encoding="utf-8-sig", errors="replace")) if path.is_file() else {}
 
 
 def poetry_specifiers(text: str) -> list[str]:

@@ -20,6 +20,7 @@ from importlib.metadata import PathDistribution
 from pathlib import Path
 
 from ..host import safe_paths
+from .project_install import NAMED_COPIES
 from .requirements_file import SOURCE, project_name
 
 #: The file in a release that holds its `Dependencies`.
@@ -118,17 +119,17 @@ def candidates(release: Path, key: str) -> Iterator[tuple[Path, Dependencies]]:
 def application_packages(release: Path) -> list[Path]:
     """Return the metadata directories of the packages that were installed from the application's wheel or source directories.
 
-    The copy of the source that they were built from must still exist.
+    The copies of the source that they were built from must still exist.
     """
     # Before version 23.1, pip runs `setup.py install`, which records no origin but leaves an .egg-info directory in the source.
-    legacy = {project_name(path.stem) for path in (release / SOURCE).rglob("*.egg-info")}
+    legacy = {project_name(path.stem) for copy in (SOURCE, NAMED_COPIES) for path in (release / copy).rglob("*.egg-info")}
     found = []
     for metadata in _installed(release):
         if metadata.suffix == ".egg-info":
             is_local = project_name(metadata.stem.partition("-")[0]) in legacy
         else:
             origin = json.loads(PathDistribution(metadata).read_text("direct_url.json") or "{}")
-            directory = "(source|app)" if "dir_info" in origin else "wheels"
+            directory = f"(source|app|{NAMED_COPIES})" if "dir_info" in origin else "wheels"
             is_local = re.match(rf"file:.*/{re.escape(release.name)}/{directory}(/|$)", origin.get("url", "")) is not None
         if is_local:
             found.append(metadata)

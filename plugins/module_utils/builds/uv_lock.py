@@ -17,8 +17,8 @@ from packaging.specifiers import SpecifierSet
 
 from . import lock_tools, uv_settings
 from .lock_sources import Index, same_location
-from .required_python import read_toml
 from .requirements_file import BadRequirements, Line, parse, project_name
+from .toml_file import read_toml
 
 CHECK = ("lock", "--check")
 #: uv's exit status for a stale lock file. Any other failure means that it could not finish the comparison.
@@ -31,7 +31,7 @@ def check_current(uv: Sequence[str], path: Path, warn: Callable[[str], None]) ->
 
     Raises:
         BadRequirements: if it does not.
-        tomllib.TOMLDecodeError: if one of the files is invalid.
+        InvalidToml: if one of the files is invalid.
     """
     lock = read_toml(path)
     allowed = lock.get("requires-python", "")

@@ -14,7 +14,7 @@ from typing import Any
 
 from . import host_configuration
 from .lock_sources import Index, same_location
-from .required_python import read_toml
+from .toml_file import read_toml
 
 #: The operator's settings that still apply. They concern only the cache, the network, logins and the choice of a Python.
 KEPT_VARIABLES = re.compile(
@@ -32,7 +32,7 @@ RECORDED = re.compile(r"(default-|extra-)?index(-url)?|find-links|exclude-newer(
 
 
 def of_project(path: Path) -> dict[str, Any]:
-    """Return the uv settings of a lock file's project. Raises TOMLDecodeError."""
+    """Return the uv settings of a lock file's project. Raises InvalidToml."""
     return read_toml(path.with_name("uv.toml")) or read_toml(path.with_name("pyproject.toml")).get("tool", {}).get("uv", {})
 
 
@@ -49,7 +49,7 @@ def isolation(path: Path, directory: Path) -> list[str]:
     They are written to the empty `directory` as the user's configuration, so that the project's own settings take precedence.
 
     Raises:
-        tomllib.TOMLDecodeError: if one of the files is invalid.
+        InvalidToml: if one of the files is invalid.
     """
     settings: dict[str, Any] = {}
     for file in host_configuration.uv_files(os.environ).values():
@@ -70,7 +70,7 @@ def isolation(path: Path, directory: Path) -> list[str]:
 
 
 def recorded_by_relocking() -> list[str]:
-    """Return the operator's variables and files with settings that `uv lock` would write into a lock file. Raises TOMLDecodeError."""
+    """Return the operator's variables and files with settings that `uv lock` would write into a lock file. Raises InvalidToml."""
     names = [name for name in sorted(os.environ) if name.startswith("UV_") and RECORDED.fullmatch(name[3:].lower().replace("_", "-"))]
     files = [str(file) for file in host_configuration.uv_files(os.environ).values() if any(map(RECORDED.fullmatch, read_toml(file)))]
     return names + files

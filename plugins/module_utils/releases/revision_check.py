@@ -25,8 +25,8 @@ WRITABLE = (
     "Declare the paths that the application writes to. Use celery_app_state_folders and celery_app_state_files for paths in its source "
     "tree, and celery_app_writable_paths for other directories."
 )
-#: Where an application's source says which Python it was written for.
-PYTHONS = {".python-version": r"^(3\.\d+)", "Dockerfile": r"^FROM \S*\bpython:(3\.\d+)"}
+#: Where an application's source says which Python it was written for. Workers cannot run on a version before 3.11.
+PYTHONS = {".python-version": r"^(3\.1[1-9])", "Dockerfile": r"^FROM \S*\bpython:(3\.1[1-9])"}
 #: Seconds that a check may take.
 CHECK_TIME = 300
 #: The prefix of a warning on the check's standard error.
@@ -39,7 +39,7 @@ def other_python(release: str) -> list[str]:
         return []
     used = "".join(matches_of(os.path.join(release, "venv", "pyvenv.cfg"), r"^version = (3\.\d+)")[:1])
     return [
-        f"The application's {name} requires Python {wanted}, but this host uses {used}. Set celery_app_python to a matching interpreter."
+        f"The application's {name} names Python {wanted}, but this host uses {used}. If that causes the error, set celery_app_python."
         for name, pattern in PYTHONS.items()
         if safe_paths.has_no_links(release, f"app/{name}")
         for wanted in matches_of(os.path.join(release, "app", name), pattern)[:1]

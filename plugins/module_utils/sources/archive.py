@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from ..builds.build_system import builders
-from ..builds.project_install import VERSION_FILE
+from ..builds.project_install import NAME_FILE, VERSION_FILE
 from ..builds.requirements_file import INDEX_OPTIONS, SOURCE, Line
 from .dependencies import constraints_for
 from .selection import ALWAYS_EXCLUDED, files_of
@@ -53,6 +53,7 @@ def contents(
     without_extras: Sequence[str] = (),
     build_commands: Sequence[str] = (),
     build_packages: Sequence[str] = (),
+    directory_name: str = "",
 ) -> Iterator[Entry]:
     """Yield the entries of a release. Their order and content decide its ID. modules/celery_release.py describes the options."""
     yield from _application(source, files, state_paths, state)
@@ -65,6 +66,8 @@ def contents(
     yield "runtime-constraints.txt", constraints_for(lines, runtime).encode()
 
     is_project = source.is_dir() and builders(source) is not None
+    if install and is_project and directory_name:
+        yield NAME_FILE, directory_name.encode()
     manifest: dict[str, object] = {
         "python_path": list(python_path),
         "install": install and is_project,

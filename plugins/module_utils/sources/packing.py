@@ -6,13 +6,13 @@ import contextlib
 import fcntl
 import hashlib
 import json
-import tomllib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from ..builds import kept_archive, lock_file, wheels
 from ..builds.build_system import builders, is_no_package, pyproject
+from ..builds.project_install import NAME_FILE
 from ..builds.required_python import RequiredPython, required_python
 from ..builds.requirements_file import (
     INDEX_OPTIONS,
@@ -106,7 +106,7 @@ def pack_release(request: Request, warn: Warn, *, check_mode: bool = False) -> P
             if vendored:
                 application = _without_indexes(application)
             release = _describe(request, application, vendored)
-        except (BadRequirements, OSError, tomllib.TOMLDecodeError) as error:
+        except (BadRequirements, OSError) as error:
             raise PackingError(f"Cannot package the application: {error}") from error
         _write_archive(release, request, application, vendored)
         _warn_of_omissions(request, application, warn)
@@ -118,7 +118,7 @@ def current_requirements(request: Request, warn: Warn) -> str:
     with _locked(request.dest):
         try:
             application = _read_application(_obtain_source(request), warn, check_mode=True)
-        except (BadRequirements, OSError, tomllib.TOMLDecodeError) as error:
+        except (BadRequirements, OSError) as error:
             raise PackingError(f"Cannot read the application's requirements: {error}") from error
     return "\n".join(line.text for line in application.lines)
 
@@ -212,7 +212,13 @@ def _without_logins(application: Application) -> Application:
     return replace(application, lines=lines)
 
 
-def _entries(request: Request, application: Application) -> Iterator[archive.Entry]:
+def _directory_name(request: Request) -> str:
+    if request.repository and not request.subdirectory:
+        return repository.clone_name(request.repository)
+    return request.source.resolve().name
+
+
+def _entries(request: Request, application: Application, directory_name: str = "") -> Iterator[archive.Entry]:
     return archive.contents(
         request.source,
         application.lines,
@@ -228,6 +234,7 @@ def _entries(request: Request, application: Application) -> Iterator[archive.Ent
         without_extras=application.without_extras,
         build_commands=request.build_commands,
         build_packages=request.build_packages,
+        directory_name=directory_name,
     )
 
 
@@ -256,11 +263,14 @@ def _describe(request: Request, application: Application, vendored: Path | None)
 
 def _write_archive(release: PackedRelease, request: Request, application: Application, vendored: Path | None) -> None:
     path = Path(release.archive)
-    # An existing archive of the same release may have logins that have expired, or lack the file that its ID ignores.
+    # An existing archive of the same release may have logins that have expired, or differ in the files that its ID ignores.
     has_logins = _without_logins(application) != application
-    if path.exists() and not has_logins and kept_archive.read(path, archive.REQUIRED_PYTHON):
-        return
-    entries = list(_entries(request, application))
+    name = _directory_name(request)
+    if path.exists() and not has_logins:
+        kept = kept_archive.read(path, archive.REQUIRED_PYTHON, NAME_FILE)
+        if archive.REQUIRED_PYTHON in kept and kept.get(NAME_FILE, name) == name:
+            return
+    entries = list(_entries(request, application, name))
     entries.append((archive.REQUIRED_PYTHON, json.dumps(release.required_python).encode()))
     if vendored:
         entries += [(f"vendor/{wheel.name}", wheel) for wheel in sorted(vendored.iterdir())]

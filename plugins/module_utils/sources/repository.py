@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import subprocess
 from collections.abc import Mapping
 from pathlib import Path
@@ -34,6 +35,12 @@ def git(folder: Path, *arguments: str | Path, variables: Mapping[str, str] | Non
 def full_commit(folder: Path, name: str) -> str:
     """Return the hash of the commit that a name refers to. Raises OSError if the repository has no such commit."""
     return git(folder, "rev-parse", "--verify", "--quiet", f"{name}^{{commit}}")[0].strip()
+
+
+def clone_name(repository: str) -> str:
+    """Return the name that `git clone` gives the directory for a URL."""
+    path = repository.removesuffix("/.git").rstrip("/").removesuffix(".git")
+    return re.split("[/:@]", path)[-1]
 
 
 def fetch(repository: str, version: str, folder: Path) -> None:

@@ -16,11 +16,13 @@ from .repository import git
 DOTENV = (".env", ".env.*")
 #: The suffixes of those .env files that are only templates.
 SAMPLES = (".example", ".sample", ".template", ".dist")
-#: Version control, caches, environments and secrets. A release has such a file only if `include` names it.
-ALWAYS_EXCLUDED = (
-    ".git", ".hg", ".svn", "__pycache__", "*.pyc", ".venv", "venv", ".tox", ".nox", *DOTENV, ".mypy_cache",
-    ".pytest_cache", ".ruff_cache", "node_modules", "*.egg-info", ".DS_Store",
+#: Version control, caches and environments.
+OF_TOOLS = (
+    ".git", ".hg", ".svn", "__pycache__", "*.pyc", ".venv", "venv", ".tox", ".nox", ".mypy_cache", ".pytest_cache", ".ruff_cache",
+    "node_modules", "*.egg-info", ".DS_Store",
 )  # fmt: skip
+#: A release has such a file only if `include` names it, or if it is a sample.
+ALWAYS_EXCLUDED = (*OF_TOOLS, *DOTENV)
 #: The mode of a submodule in Git's index.
 SUBMODULE_MODE = "160000"
 LIST_UNTRACKED = ("ls-files", "-z", "--others", "--exclude-standard")
@@ -32,10 +34,22 @@ def chosen_files(source: Path, exclude: Sequence[str] = (), include: Sequence[st
     Raises:
         OSError: if Git cannot list the directory.
     """
-    excluded = (*ALWAYS_EXCLUDED, *exclude)
-    files = {*files_of(source, excluded), *_included(source, include, excluded)}
+    listed = files_of(source, [*OF_TOOLS, *exclude])
+    files = {file for file in listed if not exclusions.is_excluded(file.relative_to(source), DOTENV) or is_sample(file, source)}
+    files.update(_included(source, include, (*ALWAYS_EXCLUDED, *exclude)))
     files -= exclusions.deployment_files(source, files, private)
     return sorted(files, key=lambda path: path.parts)
+
+
+def is_sample(file: Path, source: Path) -> bool:
+    """Return whether a file in a source is a template of a .env file. In a repository it must be tracked, which shows that it is no secret.
+
+    Raises:
+        OSError: if Git fails.
+    """
+    if file.suffix not in SAMPLES or exclusions.is_excluded(file.parent.relative_to(source), DOTENV):
+        return False
+    return not _belongs_to_repository(file.parent) or bool(git(file.parent, "ls-files", "-z", "--", f":(literal){file.name}"))
 
 
 def files_of(folder: Path, exclude: Sequence[str], top: Path | None = None) -> Iterator[Path]:
@@ -133,6 +147,14 @@ def exclusion_warnings(source: Path, packed: Sequence[Path], exclude: Sequence[s
         dropped = set(map(Path, names_of(source))) - {path.relative_to(source) for path in packed}
         unexpected = [name for name in dropped if not exclusions.is_excluded(name, ALWAYS_EXCLUDED)]
         yield from exclusions.nested_python_warnings(unexpected, exclude)
+
+
+def left_out(source: Path, packed: Sequence[Path]) -> list[str]:
+    """Return the files and directories that lie beside the packed files, except those of tools and of the deployment. Raises OSError."""
+    directories = {source} | {parent for path in packed for parent in path.parents if parent.is_relative_to(source)}
+    others = {path for directory in directories for path in directory.iterdir()}.difference(packed, directories)
+    names = [f"{path.relative_to(source)}{'/' if path.is_dir() else ''}" for path in others]
+    return sorted(name for name in names if not exclusions.is_excluded(Path(name), (*OF_TOOLS, "celery-stack")))
 
 
 def environment_files(folder: Path, packed: Sequence[Path], exclude: Sequence[str] = ()) -> list[str]:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import configparser
 import re
+from contextlib import suppress
 from pathlib import Path
 
 from packaging.version import InvalidVersion, Version
@@ -16,8 +18,18 @@ def version_file(source: Path) -> str:
     """Return the content of VERSION_FILE for a project; '' if it needs none."""
     if not source.is_dir() or (source / VERSION_FILE).exists() or not takes_version_from_git(source):
         return ""
-    name = pyproject(source).get("project", {}).get("name", "UNKNOWN")
-    return f"Metadata-Version: 2.1\nName: {name}\nVersion: {_version(source)}\n"
+    return f"Metadata-Version: 2.1\nName: {_name(source)}\nVersion: {_version(source)}\n"
+
+
+def _name(source: Path) -> str:
+    """Return a project's name. pbr accepts the version only if the name matches the one in setup.cfg."""
+    if name := pyproject(source).get("project", {}).get("name"):
+        return str(name)
+    parser = configparser.ConfigParser(interpolation=None, strict=False)
+    # The build reports an invalid file.
+    with suppress(configparser.Error, UnicodeError):
+        parser.read(source / "setup.cfg", "utf-8")
+    return parser.get("metadata", "name", fallback="UNKNOWN")
 
 
 def _version(source: Path) -> str:

@@ -59,6 +59,8 @@ class Command:
     #: The name of the service in its file, and the number of its instances. A script's commands have no name.
     service: str = ""
     copies: int = 1
+    #: Django's settings module, if a launch file sets it for the command or its service.
+    settings_module: str = ""
 
     def __str__(self) -> str:
         """Return the command without its secrets."""

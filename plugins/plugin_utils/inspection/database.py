@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from ..inventories.database_variables import database_role
@@ -23,6 +23,13 @@ CREATE_EXTENSION = re.compile(
     r"""(?:CREATE EXTENSION|["']create extension|CreateExtension\()(?i: if not exists)?(?:name=|[\s"'\\])+([a-z][\w-]*)"""
 )
 
+SERVER_URL = re.compile(r"((?P<postgresql>postg|psql|pgsql)|mysql|maria)[\w+]*://")
+
+
+def has_address(variables: Mapping[str, str]) -> bool:
+    """Return whether one of these variables says where a database is."""
+    return any(SERVER_URL.match(value) or (database_role(name) in ("url", "host") and value.strip()) for name, value in variables.items())
+
 
 def extensions(engine: str, packages: Collection[str], files: Iterable[Path]) -> list[str]:
     """Return the extensions beyond PostgreSQL's own that Django's engine, the packages or the migrations use."""
@@ -38,11 +45,20 @@ class Database:
     packages: Collection[str]
     imports: Collection[str]
     examples: dict[str, str]
+    #: The stand-ins for the variables of --env-file that were not imported.
+    withheld: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def kind(self) -> str:
         """One of postgresql, sqlite and other."""
         return "postgresql" if POSTGRESQL_DRIVERS & {*self.packages} else "other" if OTHER_DRIVERS & {*self.packages} else "sqlite"
+
+    def role(self, name: str) -> str:
+        """Return a variable's `database_role`. A withheld URL of this kind of database counts under any name."""
+        url = SERVER_URL.match(self.withheld.get(name, ""))
+        if url and self.kind == ("postgresql" if url["postgresql"] else "other"):
+            return "url"
+        return database_role(name)
 
     def value(self, name: str, password: str, state: str) -> str:
         """Return a variable's value in a lab, or an empty string if there is none. SQLite's file is in the directory `state`."""
@@ -53,7 +69,7 @@ class Database:
         # The team's own value shows whether a variable such as DB_SERVER takes a URL, or a port too.
         example = self.examples.get(name, "")
         values["host"] = values["url"] if "://" in example else values["host"] + ":5432" * bool(re.search(r":\d+$", example))
-        return values.get(database_role(name), "") if self.kind == "postgresql" else ""
+        return values.get(self.role(name), "") if self.kind == "postgresql" else ""
 
     def _is_async(self, name: str, driver: str) -> bool:
         return driver in self.packages and "sqlalchemy.ext.asyncio" in self.imports and not re.search("(?<!A)SYNC", name)

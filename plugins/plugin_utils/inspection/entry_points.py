@@ -68,16 +68,19 @@ def settings_modules(candidate: Candidate, findings: Findings, evidence: Evidenc
     defaults = _defaults(candidate, findings)
     complete = default_settings(candidate, findings)
     launched = [item for item in evidence.variables.get(SETTINGS, {}).items() if not DEVELOPMENT.search(item[0])]
+    defaulted = [item for item in complete if not DEVELOPMENT.search(item[0])]
     tiers = (
         [item for item in launched if PRODUCTION.search(item[0]) or PRODUCTION.search(item[1])],
         [item for item in complete if PRODUCTION.search(item[0])],
         [(sibling, f"found beside {name.rstrip('.')}") for name, _ in defaults[:1] for sibling in _siblings(name, candidate.root)],
-        launched,
-        [item for item in complete if not DEVELOPMENT.search(item[0])][:1],
+        [*(defaulted or complete)[:1], *launched] if evidence.is_disputed else launched,
+        defaulted[:1],
         complete[:1],
     )
-    # Reversed, so that a module keeps its first origin.
-    return dict(reversed(next(filter(None, tiers), [])))
+    modules: dict[str, str] = {}
+    for module, origin in next(filter(None, tiers), []):
+        modules.setdefault(module, origin)
+    return modules
 
 
 def all_settings_modules(candidate: Candidate, findings: Findings, likely: Sequence[str]) -> list[str]:

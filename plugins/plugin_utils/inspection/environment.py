@@ -53,6 +53,7 @@ class Record:
     awaited: dict[str, bool] = field(default_factory=dict)
     #: As in `Answers`.
     stand_ins: dict[str, str] = field(default_factory=dict)
+    system: str = ""
 
 
 def _record(folder: Path) -> Record:
@@ -86,7 +87,7 @@ def derive(first: Path, folder: Path, secrets: Sequence[tuple[str, Any]]) -> str
     def is_private(value: object) -> bool:
         return "$ANSIBLE_VAULT" in str(value) or any(name not in generated for name in re.findall(r"\bvault_\w+", str(value)))
 
-    record.awaited = {}
+    record.awaited, record.system = {}, ""
     for name, value in main.values.items():
         if name in (PLAIN, SECRET) and isinstance(value, dict):
             for key, text in value.items():
@@ -147,14 +148,17 @@ class Environment:
         names = (name for name in HONOURED if name in self._known and self._known[name] != self.record.settings.get(name))
         return {name: value for name in names if (value := self._rendered(name)) is not None}
 
-    def merge(self, proposal: Proposal, forced: Collection[str], *, is_complete: bool) -> None:
-        """Apply the changes since the last proposal, and all settings and variables in `forced`. An incomplete proposal only adds."""
+    def merge(self, proposal: Proposal, forced: Collection[str], *, is_complete: bool, outdated: Collection[str] = ()) -> None:
+        """Apply the changes since the last proposal, and all settings and variables in `forced`.
+
+        An incomplete proposal only adds, and removes the earlier proposals for the `outdated` variables.
+        """
         base, new = self.record.settings, proposal.settings
         # Version 0.5.0 kept no record, so every setting may be the operator's.
         has_record = bool(base)
 
         def applies(name: str, was: object, now: object, value: object) -> bool:
-            return name in forced or (has_record and now == was != value and (is_complete or was is None))
+            return name in forced or (has_record and now == was != value and (is_complete or was is None or name in outdated))
 
         own = {name for one in SETTINGS for name in self.variables.entries(one) if name not in base.get(one, ())}
         for name in base | new:

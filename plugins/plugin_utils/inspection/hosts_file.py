@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 from ..inventories import lab_beat
 from ..inventories.variable_files import read
@@ -49,6 +51,16 @@ def has_group(text: str, name: str) -> bool:
 def is_lab(text: str) -> bool:
     """Return whether a hosts file describes a lab."""
     return bool(re.search(r"(?m)^[^#]*lab_host_number", text))
+
+
+def connection_variables(text: str) -> dict[str, Any]:
+    """Return the variables that tell Ansible how to reach the only host of a hosts file. Raises EditError."""
+
+    def collected(node: object) -> Iterator[tuple[str, Any]]:
+        for key, value in node.items() if isinstance(node, dict) else ():
+            yield from [(key, value)] if str(key).startswith("ansible_") else collected(value)
+
+    return dict(collected(read(text)))
 
 
 def wanted(file: Path, host: str, login: str, *, lab: bool, broker: str = "") -> str:

@@ -15,6 +15,7 @@ from typing import Any
 
 from ...module_utils.builds.requirements_file import without_logins
 from ...module_utils.host.text import one_line
+from ...module_utils.sources.selection import is_sample
 from .. import paths
 from ..inventories import env_file, lab_beat
 from ..inventories.application_environment import Storage
@@ -30,8 +31,8 @@ from .result import Proposal
 from .variables import set_command
 
 NEVER_CHECKED = (
-    "No host or server was contacted, and no task or deploy command was run. The hosts may lack a library that this machine has. "
-    "Releases are read-only, so list the source directories that tasks write to in celery_app_state_folders."
+    "No task or deploy command was run, and no login to a database or a broker was tried. The hosts may lack a library that this machine "
+    "has. Releases are read-only, so list the source directories that tasks write to in celery_app_state_folders."
 )
 READY = "Ready to deploy, as far as it was checked. Review the list above."
 NO_TASKS = "The application has no tasks. Deploy only if it imports them when a worker starts, which was not checked:"
@@ -108,6 +109,8 @@ class Initialization:
     secrets: Sequence[tuple[str, Any]]
     #: Adds the missing random secrets to the inventory's vault.
     generate_secrets: Callable[[], object]
+    #: Returns the operating system of the host with these connection variables. Raises ConnectionError.
+    system_of: Callable[[dict[str, Any]], str]
     is_check: bool = False
     #: Whether a question ends the run, instead of becoming a remark.
     asks: bool = False
@@ -131,7 +134,7 @@ class Initialization:
             self._remarks.append(environment.derive(first, draft, self.secrets))
         elif is_new:
             environment.copy_example(draft)
-        inspected = self._describe(draft, work, is_lab=hosts_file.is_lab(hosts)) if self.source else None
+        inspected = self._describe(draft, work, hosts) if self.source else None
         found = inspected[0] if inspected else Proposal()
         if self._imports_secrets and hosts_file.is_lab(hosts) and not options["beat"]:
             hosts = lab_beat.turned_off(hosts)
@@ -186,10 +189,11 @@ class Initialization:
                 return folder
         return None
 
-    def _describe(self, folder: Path, work: Path, *, is_lab: bool) -> tuple[Proposal, Installation, Loaded]:
-        """Inspect the application, and put the result into the inventory."""
-        target = environment.Environment(folder, self.secrets)
+    def _describe(self, folder: Path, work: Path, hosts: str) -> tuple[Proposal, Installation, Loaded]:
+        """Inspect the application, and put the result into the inventory. `hosts` is the text of hosts.yml."""
+        target, is_lab = environment.Environment(folder, self.secrets), hosts_file.is_lab(hosts)
         request = Request(self.options, target, is_lab=is_lab)
+        unreached = self._ask_host(target, hosts) if self.options["host"] and not is_lab else []
         self._imports_secrets = any(env_file.storage_of(*variable) is not Storage.PLAIN for variable in request.imported.items())
         is_deployable = request.current and folder == self.folder
         answers = request.answers(deployed_variables(folder, self.project, work, self.secrets) if is_deployable else {}, work)
@@ -199,7 +203,10 @@ class Initialization:
         except Question as question:
             raise UnansweredError(Proposal(questions=[question])) from None
         if found.questions and self.asks:
+            # An answer must not have to compensate for an error that the operator has not seen.
+            found.summary += [installation.build_problem] if installation.build_error else []
             raise UnansweredError(found)
+        found.unchecked[:0] = unreached
         top = Path(found.settings["celery_app_source"]).expanduser().resolve()
         found.settings["celery_app_source"] = source_setting(found.settings["celery_app_source"], self.project, self.folder)
         if self.is_check:
@@ -208,6 +215,19 @@ class Initialization:
             self._write(target, request, found, loaded, top)
         return found, installation, loaded
 
+    def _ask_host(self, target: environment.Environment, hosts: str) -> list[str]:
+        """Record the host's operating system. Return a remark if that fails."""
+        variables = {name: value for name, value in target.main.values.items() if name.startswith("ansible_")}
+        variables |= hosts_file.connection_variables(hosts)
+        self.announce(f"Asking {variables['ansible_host']} for its release")
+        try:
+            target.record.system = self.system_of(variables)
+        except ConnectionError as error:
+            target.record.system = ""
+            advice = "When `ssh` logs in there without a question, repeat init with --host."
+            return [f"Host: init could not reach {variables['ansible_host']} to ask for its Debian release ({error}). {advice}"]
+        return []
+
     def _write(self, target: environment.Environment, request: Request, found: Proposal, loaded: Loaded, top: Path) -> None:
         """Put a proposal and the options into the inventory. `top` is the source's directory."""
         current, options = request.current, self.options
@@ -215,10 +235,10 @@ class Initialization:
             inventory.write(found, target.folder)
             target, record = environment.Environment(target.folder, self.secrets), target.record
             target.record = replace(record, settings=deepcopy(found.settings))
-        target.merge(found, request.forced, is_complete=not loaded.plain.error)
+        target.merge(found, request.forced, is_complete=not loaded.plain.error, outdated=request.withheld)
         target.add({name: value for name, value in request.imported.items() if name not in loaded.production}, options["accept"] or ())
         # Releases omit only the usual names of such a file, and a deploy would advise importing it again.
-        if options["env_file"] and (file := Path(options["env_file"]).resolve()).is_relative_to(top):
+        if options["env_file"] and (file := Path(options["env_file"]).resolve()).is_relative_to(top) and not is_sample(file, top):
             target.main.set("celery_app_exclude", [*dict.fromkeys((*current.get("celery_app_exclude", ()), f"/{file.relative_to(top)}"))])
         target.save(found)
         if current and (updated := [name for name in current | target.main.values if current.get(name) != target.main.values.get(name)]):
@@ -234,6 +254,7 @@ class Initialization:
         directory, words = os.path.relpath(self.folder, self.project), []
         words += ["--source", without_logins(self.options["source"])] if self.options["source"] else []
         words += ["--directory", directory] if directory != "inventory" else []
+        words += ["--network"] if self.options["network"] else []
         selector = f"-i {shlex.quote(os.path.relpath(self.folder))} " if directory != "inventory" or self._others() else ""
         text = re.sub(r"celery-stack (?=deploy|variables|vault)", lambda found: found[0] + selector, text)
         return text.replace(INIT, shlex.join([*INIT.split(), *words]))

@@ -22,7 +22,7 @@ from packaging.version import Version
 from ...module_utils.builds import host_configuration, lock_file, pins, wheels
 from ...module_utils.builds.build_errors import BuildError
 from ...module_utils.builds.build_system import builders, pyproject
-from ...module_utils.builds.project_install import VERSION_FILE
+from ...module_utils.builds.project_install import VERSION_FILE, version_variables
 from ...module_utils.builds.python_probe import path_file
 from ...module_utils.builds.required_python import required_python
 from ...module_utils.builds.requirements_file import (
@@ -37,8 +37,8 @@ from ...module_utils.builds.requirements_file import (
 )
 from ...module_utils.sources import exclusions
 from ...module_utils.sources.dependencies import required
-from ...module_utils.sources.repository import fetch, subdirectory_of
-from ...module_utils.sources.selection import ALWAYS_EXCLUDED, chosen_files
+from ...module_utils.sources.repository import clone_name, fetch, subdirectory_of
+from ...module_utils.sources.selection import ALWAYS_EXCLUDED, chosen_files, is_sample, left_out
 from ...module_utils.sources.version import version_file
 from ..application.sources import FRAGMENT, application_source, requirements_in
 from . import entry_points, manifests, native, trial_build, upgrades
@@ -83,7 +83,11 @@ class Installation:
     #: PEP 440 specifiers, with `|` between alternatives.
     requires_python: str = ""
     #: The warning about settings files that Git ignores, if there are any.
-    left_out: str = ""
+    ignored_settings: str = ""
+    #: The files and directories of the source that a release lacks.
+    left_out: list[str] = field(default_factory=list)
+    #: The name of the source's directory in the team's checkout.
+    directory_name: str = ""
     #: The application's own Python files, and its console scripts with their modules.
     files: list[Path] = field(default_factory=list)
     scripts: dict[str, str] = field(default_factory=dict)
@@ -164,6 +168,11 @@ class Installation:
         """Whether the application is installed into the virtual environment."""
         return self.is_package or (self.may_install and not self.build_error and builders(self.directory) is not None)
 
+    @property
+    def build_problem(self) -> str:
+        """The `build_error`, with its subject."""
+        return f"The application's own package cannot be built:\n{self.build_error}"
+
     def allows(self, version: str) -> bool:
         """Return whether the application supports a Python such as 3.12.8, or later releases of one such as 3.12."""
         full = version if version.count(".") == 2 else f"{version}.99"
@@ -173,6 +182,11 @@ class Installation:
         """Return the Debian Pythons that the application supports."""
         return [version for version in DEBIAN_PYTHONS if self.allows(f"{version}.{DEBIAN_PATCH_LEVELS[version]}")]
 
+    def system_pythons(self) -> list[str]:
+        """Return those of them that the hosts can have. A lab can run each Debian, and an unknown host is assumed to run the newest."""
+        system = self.answers.system or DEBIAN_PYTHONS[pins.DEFAULT_PYTHON]
+        return [version for version in self.debian_pythons() if self.answers.is_lab or DEBIAN_PYTHONS[version] == system]
+
     @cached_property
     def python(self) -> str:
         """The version that the hosts will run: the operator's choice, the team's version, or else preferably a Debian's."""
@@ -180,14 +194,14 @@ class Installation:
         # Code for a Python that is too old most likely runs on the oldest supported version.
         own = [version if version in minors else minors[0] for version in (self.evidence.python or ())[:1]]
         exact = [version for version in re.findall(r"3\.\d+\.\d+", self.requires_python) if version.rpartition(".")[0] in minors]
-        choices = [*filter(self.allows, own), *reversed(self.debian_pythons()), *filter(self.allows, [*minors, *exact])]
+        preferred = [*reversed(self.system_pythons()), *reversed(self.debian_pythons())]
+        choices = [*filter(self.allows, own), *preferred, *filter(self.allows, [*minors, *exact])]
         return self.answers.python or next(iter(choices), minors[0])
 
     @property
     def debian(self) -> str:
-        """The Debian release whose own Python the hosts will use; '' for a standalone build. Real hosts are assumed to be the newest."""
-        is_usable = self.python in self.debian_pythons() and (self.answers.is_lab or self.python == pins.DEFAULT_PYTHON)
-        return DEBIAN_PYTHONS[self.python] if is_usable else ""
+        """The Debian release whose own Python the hosts will use; '' for a standalone build."""
+        return DEBIAN_PYTHONS[self.python] if self.python in self.system_pythons() else ""
 
     def pythons(self) -> list[str]:
         """Return the versions to resolve pins for, oldest first."""
@@ -202,11 +216,12 @@ class Installation:
     def database(self) -> Database:
         """The application's database. Read it after the installation."""
         examples = self.findings.variables | self.evidence.examples | self.evidence.samples | self.answers.stand_ins
-        return Database(self.packages, self.findings.imports, examples)
+        return Database(self.packages, self.findings.imports, examples, self.answers.stand_ins)
 
     def uv(self, *arguments: str) -> str:
         """Run uv with pip's indexes. Return its error, or '' if it succeeds."""
-        program, environment = wheels.uv_like_pip(os.environ | self.answers.build_variables, "", "cannot install the application")
+        variables = version_variables(self.directory) | dict(os.environ) | self.answers.build_variables
+        program, environment = wheels.uv_like_pip(variables, "", "cannot install the application")
         # The operator's PATH serves only to find an interpreter.
         search_path = f"{environment.get('PATH', os.defpath)}{os.pathsep}{Path(sys.executable).parent}"
         environment |= {"PATH": SYSTEM_PATH if arguments[0] == "pip" else search_path, "VIRTUAL_ENV": str(self.work / "python")}
@@ -230,10 +245,13 @@ class Installation:
             problem = f"The application requires Python {self.requires_python}, but the hosts would run {self.python}."
             self.failure = Obstacle(f"{problem} Workers need {min(DEBIAN_PYTHONS)} or later. Widen the requirement, or use --python.")
         if error := self.uv("venv", "--no-project", f"--python=cpython@{self.python}", *["--managed-python"] * (not self.debian), "python"):
-            problem = f"The application was not checked on Python {self.python}, which the hosts will use. uv cannot provide it:\n{error}"
+            if self.debian:
+                problem = f"The application was not checked on Python {self.python}, which the hosts will use. uv cannot provide it"
+            else:
+                problem = f"The hosts will get a standalone build of Python {self.python} from this machine, but uv cannot provide one"
+            problem += f":\n{error}"
             # Pins more often have wheels for an older version than for a newer one.
-            others = [one for one in self.debian_pythons() if self.answers.is_lab or one == pins.DEFAULT_PYTHON]
-            other = next((one for one in others if not self.uv("python", "find", "--no-project", one)), "")
+            other = next((one for one in self.system_pythons() if not self.uv("python", "find", "--no-project", one)), "")
             self.obstacles.append(Obstacle(problem, f"{INIT} --python {other}" if other else f"uv python install {self.python}"))
             wanted = ",".join(filter(None, (f">={min(DEBIAN_PYTHONS)}", self.requires_python.rpartition("|")[2])))
             if all(
@@ -251,7 +269,10 @@ class Installation:
         try:
             release = trial_build.build(self, lines, locked=locked)
         except BuildError as error:
-            self.failure = Obstacle(f"The dependencies cannot be installed on this machine:\n{first_error(str(error))}\n{BUILD_SETTINGS}")
+            parts = ["The dependencies cannot be installed on this machine:", first_error(str(error)), BUILD_SETTINGS]
+            if needed := native.debian_packages(self.packages).get("celery_app_build_packages"):
+                parts.append(f"The pins are known to need these Debian packages for their build: {' '.join(needed)}")
+            self.failure = Obstacle("\n".join(parts))
             return
         self.build_error = first_error(release.source_error)
         self.undecided += [f"Build: {warning}" for warning in release.warnings]
@@ -272,12 +293,13 @@ def install(source: str, work: Path, answers: Answers | None = None, announce: C
     announce(f"Reading {parts['shown']}")
     try:
         if parts["repository"]:
-            fetch(parts["repository"], parts["version"], work / "clone")
+            clone = work / "clone" / clone_name(parts["repository"])
+            fetch(parts["repository"], parts["version"], clone)
             name = parts["subdirectory"] or parts["repository"].removesuffix(".git")
             # Any other login may be a token, which does not belong in main.yml.
             shown = source if SSH_USER.match(source) else parts["shown"]
-            found = _from_directory(subdirectory_of(work / "clone", parts["subdirectory"]), name, work, answers, announce)
-            inside = Path(found.source).relative_to(work / "clone")
+            found = _from_directory(subdirectory_of(clone, parts["subdirectory"]), name, work, answers, announce)
+            inside = Path(found.source).relative_to(clone)
             found.source = FRAGMENT.split(shown)[0] + (f"#subdirectory={inside}" if inside.parts else "")
             if shown != source:
                 found.undecided.append("Source: the URL's login was left out. Add it to celery_app_source from the vault.")
@@ -347,7 +369,8 @@ def _dependencies(found: Installation) -> list[str]:
         return list(project["dependencies"])
     if builders(found.directory) is None:
         raise InspectionError(f"The dependencies in {found.source} cannot be read without a lock file. Run `{_lock_command(found)}` there.")
-    if error := found.uv("pip", "install", "--no-deps", "--target=built", str(found.directory)):
+    copy = shutil.copytree(found.directory, found.work / "project" / found.directory_name, symlinks=True)
+    if error := found.uv("pip", "install", "--no-deps", "--target=built", str(copy)):
         raise InspectionError(f"Cannot build {found.source} to read its dependencies: {error}")
     declared = [line for package in metadata.distributions(path=[str(found.work / "built")]) for line in package.requires or ()]
     return [line for line in declared if not re.search(r";.*\bextra\b", line)]
@@ -357,7 +380,8 @@ def _copy(source: Path, name: str, work: Path, answers: Answers) -> tuple[Instal
     """Find the project in a repository that holds the workers, and copy it."""
     files = chosen_files(source)
     modules = [file for file in files if file.suffix == ".py" and file.is_file()]
-    evidence, findings = read_evidence(files, source, answers.commands), search(modules, source)
+    launch_files = [os.path.normpath(name.strip()) for name in answers.launch_file.split(",") if name.strip()]
+    evidence, findings = read_evidence(files, source, answers.commands, launch_files), search(modules, source)
     candidates = entry_points.candidates(modules, source, findings, evidence, answers)
     if not candidates:
         raise Question("application", f"No Celery application was found in {name}.")
@@ -381,7 +405,14 @@ def _copy(source: Path, name: str, work: Path, answers: Answers) -> tuple[Instal
 
     exclude, include = (tuple(answers.inventory.get(f"celery_app_{name}") or ()) for name in ("exclude", "include"))
     packed = files if top == source and not exclude + include else chosen_files(top, exclude, include)
-    found.left_out = exclusions.ignored_settings(top, packed, (*ALWAYS_EXCLUDED, *exclude))
+    # The inventory will exclude the imported file, so the application must load without it.
+    if answers.env_path and answers.env_path in packed and not is_sample(answers.env_path, top):
+        exclude += (f"/{answers.env_path.relative_to(top)}",)
+        packed = chosen_files(top, exclude, include)
+    found.ignored_settings = exclusions.ignored_settings(top, packed, (*ALWAYS_EXCLUDED, *exclude))
+    found.directory_name, found.left_out = top.name, left_out(top, packed)
+    if top != source:
+        found.left_out.insert(0, f"everything outside {top.name}/")
     for file in packed:
         copied(file).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(file, copied(file), follow_symlinks=False)

@@ -6,23 +6,34 @@ import configparser
 import json
 import re
 import shlex
-import tomllib
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import count
 from typing import Any
 
 import yaml
 
+from ...module_utils.builds.toml_file import InvalidToml, parse_toml
 from ..inventories.env_file import NAME
 
-#: The errors of a file that is not valid in its format, or has another structure.
-MALFORMED = (AttributeError, KeyError, TypeError, ValueError, configparser.Error, yaml.YAMLError)
 #: The keys of Compose, Kubernetes and hosting platforms that list services, and those that hold a service's command.
 SERVICE_LISTS = ("services", "containers", "workers")
 COMMAND_KEYS = ("entrypoint", "command", "args", "startCommand", "dockerCommand", "run_command")
 HERE_DOCUMENT = re.compile(r"""(?ms)<<-? *["']?(\w+).*?^\t*\1$""")
+TEMPLATE_EXPRESSION = re.compile(r"\{\{.*?\}\}")
+
+
+class Unreadable(Exception):
+    """A file is not valid in its format. The message quotes none of its text, which may have secrets."""
+
+
+class _Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[misc]
+    """Reads YAML with libyaml if possible, because PyYAML's own scanner rejects valid tabs."""
+
+
+# The tags of other tools, such as Ansible's !vault, hold no commands.
+_Loader.add_constructor(None, lambda _loader, _node: None)
 
 
 @dataclass
@@ -35,7 +46,10 @@ class Service:
     variables: dict[str, str] = field(default_factory=dict)
     #: The directory that the command is probably close to, relative to the file's.
     directory: str = ""
-    copies: int = 1
+    #: None if the file does not say.
+    copies: int | None = None
+    #: Whether it says what to run its command in. A Compose service that does not is valid only on top of another file.
+    has_image: bool = True
 
 
 def reader_of(file_name: str) -> Callable[[str], Iterator[Service]] | None:
@@ -44,12 +58,37 @@ def reader_of(file_name: str) -> Callable[[str], Iterator[Service]] | None:
 
 
 def read(file_name: str, text: str) -> list[Service]:
-    """Return the services in a file. An invalid file has none."""
+    """Return the services in a file. Raises Unreadable."""
     reader = reader_of(file_name)
+    if file_name.endswith(".j2"):
+        text = TEMPLATE_EXPRESSION.sub("$TEMPLATE_VALUE", text)
+    return list(reader(text)) if reader else []
+
+
+def overlaid(base: Sequence[Service], overlay: Sequence[Service]) -> list[Service]:
+    """Return the services that Compose runs for two files."""
+    merged = {service.name: service for service in base}
+    for service in overlay:
+        below = merged.get(service.name, service)
+        merged[service.name] = replace(
+            below,
+            commands=service.commands if any(service.commands) else below.commands,
+            variables=below.variables | service.variables,
+            copies=below.copies if service.copies is None else service.copies,
+        )
+    return list(merged.values())
+
+
+def _mapping(value: object) -> Mapping[Any, Any]:
+    return value if isinstance(value, Mapping) else {}
+
+
+def _parse_ini(parser: configparser.ConfigParser, text: str) -> None:
     try:
-        return list(reader(text)) if reader else []
-    except MALFORMED:
-        return []
+        parser.read_string(text)
+    # Before Python 3.13, the parser raises AttributeError for an indented line below a key without a value.
+    except (configparser.Error, AttributeError) as error:
+        raise Unreadable("not a valid INI file") from error
 
 
 def _logical_lines(text: str, comment_prefixes: tuple[str, ...] = ("#",)) -> list[str]:
@@ -66,8 +105,8 @@ def _command(value: object) -> str:
     return shlex.join(map(str, value)) if isinstance(value, list) else str(value or "")
 
 
-def _copies(value: object) -> int:
-    return int(str(value)) if str(value).isdigit() else 1
+def _copies(value: object) -> int | None:
+    return int(str(value)) if str(value).isdecimal() else None
 
 
 def _procfile(text: str) -> Iterator[Service]:
@@ -104,45 +143,65 @@ def _unit(text: str) -> Iterator[Service]:
     numbers = count()
     # A unit may repeat a key.
     parser.optionxform = lambda key: f"{key} {next(numbers)}"  # type: ignore[method-assign,assignment]
-    parser.read_string("[Service]\n" + "\n".join(_logical_lines(text, ("#", ";"))))
+    _parse_ini(parser, "[Service]\n" + "\n".join(_logical_lines(text, ("#", ";"))))
     service = Service("unit", [])
     for numbered_key, value in parser.items("Service"):
         key = numbered_key.split()[0]
-        if key == "ExecStart":
+        if key == "ExecStart" and value:
             service.commands.append(value.lstrip("-+!:"))
-        elif key == "Environment":
-            service.variables |= _assignments(shlex.split(value))
+        elif key == "Environment" and value:
+            # systemd also ignores a line with an unbalanced quote.
+            with suppress(ValueError):
+                service.variables |= _assignments(shlex.split(value))
     yield service
 
 
 def _supervisord(text: str) -> Iterator[Service]:
-    parser = configparser.ConfigParser(interpolation=None, allow_no_value=True, strict=False, inline_comment_prefixes=(";", "#"))
-    try:
-        parser.read_string(text)
-    except configparser.MissingSectionHeaderError:
+    if not re.search(r"(?m)^\s*\[program:", text):
         # Celery's guide to daemons gives a file of variables this suffix.
         yield from _script(text)
+        return
+    parser = configparser.ConfigParser(interpolation=None, allow_no_value=True, strict=False, inline_comment_prefixes=(";", "#"))
+    _parse_ini(parser, text)
+
+    def variables(section: str) -> dict[str, str]:
+        words = shlex.shlex(parser.get(section, "environment", fallback="") or "", posix=True)
+        words.whitespace, words.whitespace_split = ", \n", True
+        try:
+            return _assignments(words)
+        except ValueError:
+            raise Unreadable("an unbalanced quote in `environment`") from None
+
     for name, program in parser.items():
         if name.startswith("program:"):
-            words = shlex.shlex(program.get("environment", ""), posix=True)
-            words.whitespace, words.whitespace_split = ", \n", True
-            yield Service(name, [program["command"]], _assignments(words), copies=_copies(program.get("numprocs")))
+            environment = variables("supervisord") | variables(name)
+            yield Service(name, [program.get("command") or ""], environment, copies=_copies(program.get("numprocs")))
 
 
 def _fly(text: str) -> Iterator[Service]:
-    document = tomllib.loads(text)
-    variables = {name: str(value) for name, value in document.get("env", {}).items()}
-    for name, command in document.get("processes", {}).items():
-        yield Service(name, [command], variables)
+    try:
+        document = parse_toml(text, "fly.toml")
+    except InvalidToml as error:
+        raise Unreadable(f"not valid TOML: {error.__cause__}") from error
+    variables = {name: str(value) for name, value in _mapping(document.get("env")).items()}
+    for name, command in _mapping(document.get("processes")).items():
+        yield Service(name, [_command(command)], variables)
 
 
 def _yaml(text: str) -> Iterator[Service]:
     # Compose's own tags only control how files are merged.
-    for document in yaml.safe_load_all(re.sub(r" !(reset|override)\b", "", text)):
+    text = re.sub(r" !(reset|override)\b", "", text)
+    try:
+        documents = list(yaml.load_all(text, _Loader))
+    # The parser raises ValueError for an impossible date.
+    except (yaml.YAMLError, ValueError) as error:
+        mark = getattr(error, "problem_mark", None)
+        raise Unreadable(f"not valid YAML at line {mark.line + 1}" if mark else "not valid YAML") from error
+    for document in documents:
         yield from _listed_services(document)
 
 
-def _listed_services(node: object, replicas: object = 1, depth: int = 0) -> Iterator[Service]:
+def _listed_services(node: object, replicas: object = None, depth: int = 0) -> Iterator[Service]:
     # Kubernetes has its containers at the fourth level.
     if not isinstance(node, Mapping) or depth > 3:
         return
@@ -159,12 +218,15 @@ def _service(name: str, service: Mapping[str, Any], replicas: object) -> Service
     variables = service.get("environment") or service.get("env") or {}
     if isinstance(variables, Mapping):
         words = [f"{key}={value}" for key, value in variables.items() if value is not None]
+    elif not isinstance(variables, list):
+        words = []
     else:
         words = [f"{item.get('name')}={item.get('value', '')}" if isinstance(item, Mapping) else str(item) for item in variables]
     build = service.get("build") or ""
     context = build.get("context", "") if isinstance(build, Mapping) else build
-    copies = service.get("scale") or (service.get("deploy") or {}).get("replicas", replicas)
-    return Service(name, [command], _assignments(words), str(context), _copies(copies))
+    copies = service.get("scale", _mapping(service.get("deploy")).get("replicas", replicas))
+    has_image = not {"image", "build", "extends"}.isdisjoint(service)
+    return Service(name, [command], _assignments(words), str(context), _copies(copies), has_image)
 
 
 def _script(text: str) -> Iterator[Service]:

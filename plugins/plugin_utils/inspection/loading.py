@@ -19,6 +19,7 @@ from ...module_utils.builds.requirements_file import without_logins
 from ..inventories import env_file
 from ..inventories.database_variables import database_role
 from .commands import SETTINGS
+from .database import has_address
 from .entry_points import has_own_settings, settings_modules
 from .installation import Installation
 from .search import Candidate
@@ -37,7 +38,6 @@ DIRECTORY_VARIABLE = re.compile(r"(\w+_)?(?P<kind>DATA|MEDIA|STATIC|LOGS?)(_+(DI
 SECRET_VARIABLE = re.compile(r"(\w+_)?SECRET(_+KEY)?")
 #: The tests for the variables to which the inventory gives a value.
 SUPPLIED = (database_role, REDIS_VARIABLE.fullmatch, DIRECTORY_VARIABLE.fullmatch, SECRET_VARIABLE.fullmatch)
-CONNECTION_ERROR = re.compile(r"Network is unreachable|Connection refused|name resolution|OperationalError|ConnectionError")
 READ_ONLY = "Read-only file system"
 PASSWORD = "only-for-the-inspection"  # noqa: S105
 
@@ -63,6 +63,8 @@ class Report:
     tasks: dict[str, str] = field(default_factory=dict)
     schedule: list[str] = field(default_factory=list)
     modules: list[str] = field(default_factory=list)
+    #: The imported files of the application's own code.
+    files: list[str] = field(default_factory=list)
     #: The tasks that it sends while it loads.
     sent: list[str] = field(default_factory=list)
     #: The paths in the source that it writes to, and the defaults of its pydantic settings.
@@ -82,6 +84,7 @@ class Report:
     caches: list[str] = field(default_factory=list)
     secret_key: str = ""
     has_beat_app: bool = False
+    has_migrations: bool = False
 
     @property
     def failure(self) -> str:
@@ -164,6 +167,11 @@ def _isolation() -> tuple[str, ...]:
     return () if subprocess.run([*command, "true"], env={}, capture_output=True, check=False).returncode else command  # noqa: S603
 
 
+def is_isolated(installation: Installation) -> bool:
+    """Return whether the application's commands run without a network."""
+    return not installation.answers.network and bool(_isolation())
+
+
 def run(installation: Installation, candidate: Candidate, variables: Mapping[str, str], *command: str | Path) -> str:
     """Run a command of the application. Return the last line of its error, or an empty string."""
     status, output = execute(installation, candidate, variables, *command)
@@ -171,7 +179,7 @@ def run(installation: Installation, candidate: Candidate, variables: Mapping[str
 
 
 def execute(installation: Installation, candidate: Candidate, variables: Mapping[str, str], *command: str | Path) -> tuple[int, str]:
-    """Run a command of the application without network access, if possible. Return its exit status and its masked output."""
+    """Run a command of the application, if possible without a network. Return its exit status and its masked output."""
     work = installation.work
     (work / "home").mkdir(exist_ok=True)
     installation.set_import_path(candidate)
@@ -179,7 +187,7 @@ def execute(installation: Installation, candidate: Candidate, variables: Mapping
     environment |= {"HOME": str(work / "home"), "TMPDIR": str(work / "home"), "LANG": "C.UTF-8"}
     try:
         done = subprocess.run(  # noqa: S603
-            [*_isolation(), *command],
+            [*(_isolation() if is_isolated(installation) else ()), *command],
             cwd=installation.directory,
             env=environment,
             stdin=subprocess.DEVNULL,
@@ -278,7 +286,7 @@ def load(installation: Installation, candidate: Candidate) -> Loaded:
     required, plain = _required(installation, probe, {})
     # The database's variables are often optional, and setting one makes the application read the next.
     servers: dict[str, str] = {}
-    while not plain.error and not any(database_role(name) in ("url", "host") for name in given):
+    while not plain.error and not has_address(given):
         names = (*plain.unset, *installation.answers.stand_ins)
         more = {name: _value(name, installation) for name in names if installation.database.value(name, PASSWORD, "")}
         if more.keys() <= servers.keys() or (attempt := _required(installation, probe, required | servers | more))[1].error:

@@ -20,8 +20,10 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import partial
 from importlib import import_module
+from importlib.util import find_spec
 from itertools import takewhile
 from pathlib import Path
+from pkgutil import iter_modules
 from types import SimpleNamespace
 from typing import Any
 
@@ -166,7 +168,20 @@ def describe_django() -> dict[str, Any]:
         "caches": [f"{cache.get('BACKEND')} {cache.get('LOCATION')}" for cache in settings.CACHES.values()],
         "secret_key": str(values.get("SECRET_KEY")),
         "has_beat_app": "django_celery_beat" in settings.INSTALLED_APPS,
+        "has_migrations": has_migrations(),
     }
+
+
+def has_migrations() -> bool:
+    """Return whether an installed Django application has a migration, without importing any."""
+    loader = import_module("django.db.migrations.loader").MigrationLoader
+    for config in import_module("django.apps").apps.get_app_configs():
+        with suppress(ImportError):
+            name = loader.migrations_module(config.label)[0]
+            package = find_spec(name) if name else None
+            if package and any(iter_modules(package.submodule_search_locations or ())):
+                return True
+    return False
 
 
 def describe_flask() -> dict[str, Any]:
@@ -252,6 +267,10 @@ def main(report: str, application: str, setup: str, include: list[str], own: lis
     else:
         found["modules"] = list(sys.modules)
         found["tasks"] = {name: task.__module__ for name, task in app.tasks.items() if not name.startswith("celery.")}
+        with section("the imported files", found):
+            # Looking up an attribute could load a lazy module.
+            files = (inspect.getattr_static(module, "__file__", "") for module in list(sys.modules.values()))
+            found["files"] = [file for file in files if isinstance(file, str) and file.startswith(roots)]
         with section("Celery's queues and schedule", found):
             found |= describe_celery(app)
         with section("Flask's debug mode", found):

@@ -7,25 +7,21 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from ...module_utils.builds.build_system import builders, pyproject
-from ...module_utils.host import load_errors
+from ...module_utils.builds.project_install import has_entry_points
 from ...module_utils.host.text import one_line
 from ..inventories.application_environment import PLAIN, escaped
 from ..inventories.database_variables import database_role
-from . import broker, native, variables, verdict, workers
-from .commands import SETTINGS
+from . import broker, load_failure, native, variables, verdict, workers
 from .installation import DEBIAN_PYTHONS, Installation
-from .loading import CONNECTION_ERROR, READ_ONLY, Loaded, examine, run
+from .loading import Loaded, examine, execute, run
 from .questions import Obstacle, listed
 from .result import Proposal
 from .search import DEVELOPMENT, Findings
 
 #: Names that an application supplies are written to the inventory only if they cannot be mistaken for a template.
 PLAIN_NAME = re.compile(r"[\w.:@/-]+")
-MODULE_SETTINGS = (
-    "If the module belongs to a package, check the pins, celery_app_lock_extras and celery_app_lock_groups. If it is your own, "
-    "check celery_app_python_path and celery_app_include. Django's settings module (--settings) decides which modules are needed."
-)
-LOAD_SETTINGS = "The variables (--env-file), Django's settings module (--settings) and the Python version (--python) can matter here."
+#: The line with which `alembic heads` lists a revision.
+ALEMBIC_HEAD = re.compile(r"(?m)^\S+ .*\((effective )?head\)")
 
 
 def propose(installation: Installation, *, has_cache: bool = True) -> tuple[Proposal, Loaded]:
@@ -39,29 +35,38 @@ def propose(installation: Installation, *, has_cache: bool = True) -> tuple[Prop
     applications = {one.application if one.origin == "--worker" else "" for one in installation.evidence.workers}
     has_given_application = installation.answers.application or (len(applications) == 1 and all(applications))
     answered = {"application": has_given_application, "settings": installation.answers.settings or loaded.settings_origin == "--worker"}
-    questions = [question for question in doubts if not answered[question.option]]
-    remarks = [str(question) if question in questions else question.problem for question in doubts]
+    unanswered = [question for question in doubts if not answered.get(question.option)]
+    remarks = [str(question) if question in unanswered else question.problem for question in doubts]
+    # A question ends the run, and would hide the error of an application that does not load.
+    questions = [] if loaded.plain.error else unanswered
     proposal = Proposal(pins=installation.pins, questions=questions, undecided=[*remarks, *installation.undecided])
     _source(proposal, installation, findings, loaded)
     _python(proposal, installation)
     proposal.obstacles += installation.obstacles
+    if question := installation.evidence.question:
+        proposal.undecided.remove(str(question))
+        proposal.obstacles.append(Obstacle(f"{question} The inventory follows {question.choices[0]} for now."))
     if installation.build_error:
-        problem = "The application's own package cannot be built. Correct that, or put `celery_app_install: false` into main.yml"
-        proposal.obstacles.append(Obstacle(f"{problem}, which leaves out its version and entry points:\n{installation.build_error}"))
+        _unbuilt_package(proposal, installation, loaded)
     for name, value in loaded.production.items():
         proposal.put(PLAIN, name, escaped(value))
     _queues(proposal, installation, loaded)
     if findings.remote_control:
         proposal.settings["celery_app_producer_control"] = True
+    if not loaded.plain.error:
+        _migration(proposal, installation, loaded)
     if not installation.failure:
-        _migration(proposal, installation, findings, loaded)
         variables.propose(proposal, installation, loaded, has_cache=has_cache)
     if loaded.plain.error:
-        proposal.obstacles.append(installation.failure or _load_failure(installation, loaded))
+        proposal.obstacles.append(installation.failure or load_failure.obstacle(installation, loaded))
     else:
         _missing_tasks(proposal, installation, loaded)
         _build_commands(proposal, installation, loaded)
-    proposal.unchecked += [f"Files: {installation.left_out}"] if installation.left_out else []
+    proposal.unchecked += installation.evidence.remarks
+    if installation.ignored_settings:
+        proposal.unchecked.append(f"Files: {installation.ignored_settings}")
+    if installation.answers.network:
+        proposal.unchecked.append("Network: the application was loaded with it. The hosts must reach the servers that it connects to.")
     if not installation.allows_jit and (compilers := [name for name in ("numba", "torch") if name in loaded.plain.modules]):
         proposal.unchecked.append(
             f"Sandbox: tasks that use {listed(compilers)} may need this line in main.yml: celery_app_sandbox_allow: [jit]"
@@ -124,32 +129,34 @@ def _source(proposal: Proposal, installation: Installation, findings: Findings, 
         proposal.undecided.append(f"Extras: these are not installed, although one may hold a database driver: {listed(extras)}.")
 
 
-def _load_failure(installation: Installation, loaded: Loaded) -> Obstacle:
-    error, evidence = loaded.plain.error, variables.failure_evidence(installation, loaded)
-    if SETTINGS in loaded.variables and SETTINGS not in loaded.production | installation.answers.variables:
-        evidence += f"\nIt was loaded with the settings {loaded.settings_module}, a guess that is written only if --settings confirms it."
-    if CONNECTION_ERROR.search(error):
-        problem = "The application connects to a server while it loads, so only a deploy can check it, and its queues are unknown"
-    elif load_errors.MISSING_LIBRARY.search(error):
-        problem = "The application needs a system library. Install it on this machine, and add it to celery_app_packages"
-    elif load_errors.EXECUTABLE_MEMORY.search(error):
-        problem = f"{load_errors.ALLOW_JIT} in main.yml"
-    elif READ_ONLY in error:
-        return variables.write_refusal(loaded.plain.failure)
+def _unbuilt_package(proposal: Proposal, installation: Installation, loaded: Loaded) -> None:
+    """Turn the installation of the application's own package off if nothing needs it. Many teams never build theirs."""
+    if not loaded.plain.tasks:
+        reason = "Without it, the application does not load with its tasks"
+    elif has_entry_points(installation.directory):
+        reason = "It declares entry points, which exist only if it is installed"
+    elif "celery_app_install" in installation.answers.inventory:
+        reason = "The inventory asks for its installation"
     else:
-        problem = "The application could not be loaded"
-        evidence += f"\n{MODULE_SETTINGS if error.startswith('ModuleNotFoundError') else LOAD_SETTINGS}"
-    return Obstacle(f"{problem}:\n{evidence}\n{installation.left_out}".strip())
+        proposal.settings["celery_app_install"] = False
+        remark = "Build: celery_app_install is off, because the application loads from its source. Tasks cannot read its package's version."
+        proposal.undecided.append(f"{remark} {installation.build_problem}")
+        return
+    advice = "Correct the build, or put `celery_app_install: false` into main.yml, which leaves out its version and entry points."
+    proposal.obstacles.append(Obstacle(f"{installation.build_problem}\n{reason}. {advice}"))
 
 
 def _python(proposal: Proposal, installation: Installation) -> None:
+    answers = installation.answers
     if not installation.debian:
         proposal.settings["celery_app_python"] = installation.python
-    elif installation.python == min(DEBIAN_PYTHONS):
-        proposal.settings["lab_release"] = "bookworm"
-    elif not installation.answers.is_lab:
-        others = f'For Debian 12, use --python 3.11. For Ubuntu, set celery_app_python: "{installation.python}".'
-        proposal.undecided.append(f"Python: the hosts are assumed to run {installation.debian}. {others}")
+    elif answers.is_lab:
+        if installation.python == min(DEBIAN_PYTHONS):
+            proposal.settings["lab_release"] = "bookworm"
+    elif not answers.system:
+        proposal.unchecked.append(f"Python: the hosts are assumed to run {installation.debian}. With --host, init asks the host.")
+    if answers.system and answers.system not in DEBIAN_PYTHONS.values():
+        proposal.unchecked.append(f"Host: it runs {answers.system}, but only {' and '.join(DEBIAN_PYTHONS.values())} are tested.")
     if (named := installation.evidence.python) and not installation.python.startswith(named[0]):
         proposal.undecided.append(f"Python: {named[1]} names {named[0]}, but the hosts will run {installation.python}.")
 
@@ -226,7 +233,7 @@ def _build_commands(proposal: Proposal, installation: Installation, loaded: Load
 def _missing_tasks(proposal: Proposal, installation: Installation, loaded: Loaded) -> None:
     if unknown := verdict.unknown_tasks(installation, loaded):
         proposal.unchecked.append(f"Tasks: the source sends or schedules these, but the workers would not know them: {listed(unknown)}.")
-    if unused := installation.findings.task_modules(loaded.candidate.root) - set(loaded.marked.modules):
+    if unused := verdict.unimported_task_modules(installation, loaded, loaded.marked):
         proposal.unchecked.append(f"Tasks: these modules define tasks, but loading the application did not import them: {listed(unused)}.")
 
 
@@ -244,17 +251,28 @@ def _alembic_programs(installation: Installation, loaded: Loaded) -> Iterator[st
             yield from (f"alembic -c {folder}/alembic.ini", f"env -C {folder} alembic")
 
 
-def _migration(proposal: Proposal, installation: Installation, findings: Findings, loaded: Loaded) -> None:
-    if loaded.marked.is_django and loaded.marked.database in ("", "dummy"):
+def _migration(proposal: Proposal, installation: Installation, loaded: Loaded) -> None:
+    report = loaded.marked
+    if report.is_django and report.database in ("", "dummy"):
         proposal.undecided.append("Migrations: Django has no database. If it has one in production, set celery_app_deploy_commands.")
-    elif findings.settings_modules or loaded.settings_module or loaded.plain.is_django:
+    elif report.has_migrations:
         proposal.settings["celery_app_deploy_commands"] = [f"{_management_command(installation, loaded)} migrate --noinput"]
     elif programs := list(_alembic_programs(installation, loaded)):
-        # `heads` loads the application and the revisions, and needs no database.
-        errors = ((one, run(installation, loaded.candidate, loaded.variables, *one.split(), "heads")) for one in programs)
-        if program := next((one for one, error in errors if not error), ""):
-            proposal.settings["celery_app_deploy_commands"] = [f"{program} upgrade head"]
-        else:
-            proposal.unchecked.append(f"Migrations: `{programs[0]} heads` failed, so none run. Set celery_app_deploy_commands.")
+        _alembic_migration(proposal, installation, loaded, programs)
     else:
         proposal.undecided.append("Migrations: none were found. If the application has a database, set celery_app_deploy_commands.")
+
+
+def _alembic_migration(proposal: Proposal, installation: Installation, loaded: Loaded, programs: list[str]) -> None:
+    for program in programs:
+        # `heads` loads the application and the revisions, and needs no database.
+        status, output = execute(installation, loaded.candidate, loaded.variables, *program.split(), "heads")
+        if status:
+            continue
+        if heads := ALEMBIC_HEAD.findall(output):
+            # Alembic refuses `head` if there are several.
+            proposal.settings["celery_app_deploy_commands"] = [f"{program} upgrade {'heads' if len(heads) > 1 else 'head'}"]
+        else:
+            proposal.unchecked.append(f"Migrations: `{program} heads` lists no revision, so no deploy command creates the tables.")
+        return
+    proposal.unchecked.append(f"Migrations: `{programs[0]} heads` failed, so none run. Set celery_app_deploy_commands.")

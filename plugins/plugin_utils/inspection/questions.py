@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from ...module_utils.host.text import escaped_list, one_line
@@ -23,6 +24,8 @@ class Answers:
     settings: str = ""
     requirements: str = ""
     python: str = ""
+    #: Paths relative to the source, separated by commas.
+    launch_file: str = ""
     broker: str = ""
     commands: tuple[Command, ...] = ()
     #: The inventory's settings for the build and the servers, as far as the operator has changed them.
@@ -34,7 +37,13 @@ class Answers:
     env_file: dict[str, str] = field(default_factory=dict)
     #: The variables for servers that were not imported, with placeholders. The application may read them where the probe cannot see it.
     stand_ins: dict[str, str] = field(default_factory=dict)
+    #: The path of --env-file.
+    env_path: Path | None = None
     is_lab: bool = False
+    #: The host's operating system, such as `Debian 12`; empty if it is unknown.
+    system: str = ""
+    #: Whether the application is loaded with access to the network.
+    network: bool = False
     #: The application's name in an existing environment, and its pins there, which are kept where possible.
     name: str = ""
     pins: str = ""
@@ -65,10 +74,15 @@ class Question(InspectionError):
     problem: str
     choices: list[str] = field(default_factory=list)
 
+    @property
+    def flag(self) -> str:
+        """The option on the command line."""
+        return f"--{self.option.replace('_', '-')}"
+
     def __str__(self) -> str:
         """Return the problem and the option."""
         candidates = f" Candidates: {listed(self.choices)}." if self.choices else ""
-        return one_line(f"{self.problem} Choose or confirm with --{self.option} (init_{self.option}).{candidates}")
+        return one_line(f"{self.problem} Choose or confirm with {self.flag} (init_{self.option}).{candidates}")
 
 
 def listed(names: Iterable[str], limit: int = LISTED) -> str:

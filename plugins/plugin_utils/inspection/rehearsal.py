@@ -15,7 +15,8 @@ from .. import paths
 from ..inventories.password_pipes import serve
 from ..syntax.containers import compose_settings
 from .installation import Installation
-from .loading import PROBE, READ_ONLY, Loaded, examine, execute, run
+from .load_failure import differences
+from .loading import PROBE, READ_ONLY, Loaded, Report, examine, execute, run
 from .questions import INIT, Obstacle, listed
 from .result import Proposal
 from .variables import is_writable, set_command, write_refusal
@@ -70,22 +71,28 @@ def rehearse(
     variables = {name: loaded.variables[name] for name in loaded.required if proposal.obstacles}
     variables |= {name: str(value).replace(proposal.state, str(installation.work / "home")) for name, value in inputs["variables"].items()}
     installation.answers.inventory["celery_app_python_path"] = inputs["python_path"]
-    _files(proposal, installation, loaded, variables, inputs["build_commands"])
+    report = examine(installation, loaded.candidate, variables)
+    _files(proposal, installation, loaded, report, variables, inputs["build_commands"])
     variables |= compose_settings(settings)
     options = [option for option in inputs["options"] if option not in ("", "--broker", "--database")]
     program = ("-P", str(PROBE)) if loaded.marked.sent else ("-m", "celery_platform.cli")
-    status, text = execute(installation, loaded.candidate, variables, "python", *program, "check", *options)
+    # A library's warning would precede the error.
+    status, text = execute(installation, loaded.candidate, variables, "python", "-W", "ignore", *program, "check", *options)
     lines = text.splitlines()
     proposal.undecided += [f"Check: {line.removeprefix('Warning: ')}" for line in lines if line.startswith("Warning: ")]
     if not all("time_limit" in worker for worker in proposal.settings["celery_worker_list"]):
         proposal.undecided += [line for line in lines if line.startswith("Default time limit")]
     if status:
-        proposal.obstacles.append(_obstacle("\n".join(line for line in lines if not line.startswith("Warning: ")), installation, loaded))
+        obstacle = _obstacle("\n".join(line for line in lines if not line.startswith("Warning: ")), installation, loaded)
+        if report.error:
+            obstacle = obstacle._replace(text=f"{obstacle.text}\n{differences(installation)}")
+        proposal.obstacles.append(obstacle)
 
 
-def _files(proposal: Proposal, installation: Installation, loaded: Loaded, variables: dict[str, str], commands: list[str]) -> None:
+def _files(
+    proposal: Proposal, installation: Installation, loaded: Loaded, report: Report, variables: dict[str, str], commands: list[str]
+) -> None:
     """Check the paths that the application writes to, which this machine may allow, and run the build commands."""
-    report = examine(installation, loaded.candidate, variables)
     tried = [command for command in commands if TRIED_COMMAND.fullmatch(command)]
     root = report.paths.get("STATIC_ROOT", str(installation.work))
     if READ_ONLY in report.error or (tried and not is_writable(root, installation)):

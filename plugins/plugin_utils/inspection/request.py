@@ -21,6 +21,7 @@ ANSWERS = {
     "settings": (commands.SETTINGS,),
     "requirements": ("celery_app_requirements",),
     "python": ("celery_app_python", "lab_release"),
+    "launch_file": ("celery_worker_list", "celery_beat_scheduler", "celery_beat_max_interval"),
 }
 #: The options that give commands, with the settings that each decides.
 COMMANDS = {"worker": (*ANSWERS["application"], "celery_worker_list"), "beat": ("celery_beat_scheduler", "celery_beat_max_interval")}
@@ -51,6 +52,8 @@ class Request:
         workers = typed.get("worker", ())
         #: The settings and variables in which the options replace the operator's edits.
         self.forced = [*shared_variables(workers), *(name for option in (*chosen, *typed) for name in (ANSWERS | COMMANDS)[option])]
+        #: The variables that a new command sets, but whose values are not carried over.
+        self.withheld = [name for one in workers for name in one.withheld]
         # A new command replaces the earlier answers that it contradicts.
         replaced = {"application": any(one.application for one in workers), "settings": commands.SETTINGS in self.forced}
         record.answers = {name: value for name, value in record.answers.items() if not replaced.get(name)} | chosen
@@ -75,7 +78,10 @@ class Request:
             secrets=(*target.variables.entries(SECRET),),
             env_file=self._variables,
             stand_ins=target.record.stand_ins,
+            env_path=Path(self._options["env_file"]).resolve() if self._options["env_file"] else None,
             is_lab=self._is_lab,
+            system="" if self._is_lab else target.record.system,
+            network=bool(self._options["network"]),
             name=application,
             pins=pins.read_text() if pins.exists() else "",
         )

@@ -70,10 +70,10 @@ class Findings:
     #: The modules that inspect workers or revoke tasks.
     remote_control: list[str] = field(default_factory=list)
 
-    def task_modules(self, root: Path) -> set[str]:
-        """Return the modules below an import root that define tasks."""
-        paths = [file.relative_to(root).with_suffix("") for file in self.task_files if file.is_relative_to(root)]
-        return {".".join(path.parts).removesuffix(".__init__") for path in paths}
+    def task_modules(self, root: Path) -> dict[str, Path]:
+        """Return the modules below an import root that define tasks, with their files."""
+        files = [file for file in self.task_files if file.is_relative_to(root)]
+        return {".".join(file.relative_to(root).with_suffix("").parts).removesuffix(".__init__"): file for file in files}
 
 
 def search(files: Iterable[Path], top: Path) -> Findings:

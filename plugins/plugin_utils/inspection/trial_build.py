@@ -103,7 +103,8 @@ def build(installation: Installation, lines: list[Line], *, locked: bool) -> Tri
     replaced = [_with_binary_driver(line, source) for line in lines]
     files = sorted(file for file in source.rglob("*") if file.is_symlink() or file.is_file())
     extras = conflicting_extras(lines, RUNTIME)
-    entries = contents(source, replaced, RUNTIME, files, install=installation.may_install, locked=locked, without_extras=extras)
+    install, name = installation.may_install, installation.directory_name
+    entries = contents(source, replaced, RUNTIME, files, install=install, locked=locked, without_extras=extras, directory_name=name)
     archive = path.with_suffix(".tar")
     archive.write_bytes(pack(entries))
 
@@ -113,6 +114,10 @@ def build(installation: Installation, lines: list[Line], *, locked: bool) -> Tri
         release = TrialRelease(path, str(installation.work / "python/bin/python"), environment, installer)
         release.has_replacements = replaced != lines
         release.build(archive)
+        if release.source_error:
+            # A failed build may have left metadata in the source, which a release without the installation lacks.
+            shutil.rmtree(source)
+            release.unpack(archive)
         return release
 
     try:

@@ -9,7 +9,6 @@ from pathlib import Path
 from ...module_utils.host.text import escaped_list
 from ..inventories import env_file, importing
 from ..inventories.application_environment import PLAIN, SECRET, URL_LISTS, escaped
-from ..inventories.database_variables import database_role
 from . import database
 from .commands import SETTINGS
 from .installation import Installation
@@ -23,6 +22,7 @@ REDIS_LIBRARY = re.compile(r"(aio)?redis|django_redis|channels|flask_(caching|li
 #: The modules with which an application stores data of its own.
 REDIS_CLIENT = re.compile(r"((aio)?redis|valkey|django_redis|django_rq|rq)\b")
 REDIS_HOST = re.compile(r"(\w+_)?(REDIS|VALKEY)_?(\w+_)?(HOST|HOSTNAME|SERVER|ADDR|ADDRESS)")
+REDIS_URL = re.compile(r"redis[\w+]*://")
 #: Django's paths that the services or the build commands write to.
 WRITTEN_PATHS = ("STATIC_ROOT", "MEDIA_ROOT", "the database")
 #: The number of unset variables that a remark lists.
@@ -87,8 +87,8 @@ def _redis(proposal: Proposal, installation: Installation, loaded: Loaded, unset
             f"list the name in {CACHE} in main.yml, as in `{CACHE}: [{undecided[0]}]`. Otherwise give the URL of your own server:"
         )
         proposal.obstacles.append(Obstacle(problem, set_command(undecided, undecided)))
-    given = installation.answers.variables
-    has_server = names or undecided or any(REDIS_HOST.fullmatch(name) or value.startswith("redis") for name, value in given.items())
+    given = installation.answers.variables.items()
+    has_server = names or undecided or any(REDIS_URL.match(value) or (value and REDIS_HOST.fullmatch(name)) for name, value in given)
     if hosts := list(filter(REDIS_HOST.fullmatch, unset)):
         proposal.unchecked.append(
             f"Redis: {listed(hosts)} names no server. Celery does not need it, but other code that connects with it will fail, because the "
@@ -105,10 +105,13 @@ def _redis(proposal: Proposal, installation: Installation, loaded: Loaded, unset
 def _database(proposal: Proposal, installation: Installation, loaded: Loaded, unset: list[str]) -> list[str]:
     """Configure the database, and return the variables that the operator is asked for."""
     found, answers, report = installation.database, installation.answers, loaded.marked
+    blank = [name for name, value in answers.variables.items() if found.role(name) in ("url", "host") and not value.strip()]
+    withheld = [name for name in answers.stand_ins if name not in answers.variables]
     # Django has read all of them by now. Other applications may connect only in a task.
-    names = [name for name in unset if database_role(name) and (name in loaded.read or not report.is_django)]
-    is_given = any(database_role(name) in ("url", "host") or re.match("postg|mysql", value) for name, value in answers.variables.items())
-    has_url = any(database_role(name) == "url" for name in names)
+    names = [name for name in dict.fromkeys((*unset, *blank, *withheld)) if found.role(name)]
+    names = [name for name in names if name in loaded.read or not report.is_django]
+    is_given = database.has_address(answers.variables)
+    has_url = any(found.role(name) == "url" for name in names)
     if report.database == "sqlite3" and (found.kind != "sqlite" or not has_url):
         proposal.undecided.append("Database: it is SQLite, which works on one host only.")
         return []
@@ -121,7 +124,7 @@ def _database(proposal: Proposal, installation: Installation, loaded: Loaded, un
         return []
     # The application may ignore a variable of --env-file, so that counts only if it has moved the database.
     is_moved = found.kind != "postgresql" or report.database_host in LOOPBACK
-    has_address = any(database_role(name) in ("url", "host") and (is_moved or name not in answers.stand_ins) for name in names)
+    has_address = any(found.role(name) in ("url", "host") and (is_moved or name not in answers.stand_ins) for name in names)
     is_fixed = report.database not in ("", "sqlite3") and not has_address
     if is_fixed and (answers.is_lab or "." not in report.database_host) and (not names or report.database_host not in LOOPBACK):
         problem = f"Django's settings fix the database's address as {report.database_host or 'a local socket'}."
@@ -132,7 +135,7 @@ def _database(proposal: Proposal, installation: Installation, loaded: Loaded, un
         _lab_database(proposal, found, names)
         if found.kind == "postgresql":
             _lab_extensions(proposal, installation, report.database)
-    elif needed := [name for name in names if not has_url or database_role(name) == "url" or name in loaded.required]:
+    elif needed := [name for name in names if not has_url or found.role(name) == "url" or name in loaded.required]:
         problem = "The application needs your database, which the playbooks do not install. Each deploy checks that the hosts can connect."
         proposal.obstacles.append(Obstacle(problem, set_command(needed)))
         return needed
@@ -191,10 +194,12 @@ def _others(proposal: Proposal, installation: Installation, loaded: Loaded, sett
 def failure_evidence(installation: Installation, loaded: Loaded) -> str:
     """Return the facts about an application that does not load: its error, the failing line, and its variables."""
     unset = [name for name in _unset(installation, loaded) if not env_file.RESERVED.fullmatch(name)]
+    withheld = {name for worker in installation.evidence.workers for name in worker.withheld} - loaded.variables.keys()
     lines = {
         "Unset variables that it read, the last one first": escaped_list(unset, LISTED_VARIABLES),
         "It was loaded with stand-ins for": listed(loaded.required),
         "Variables of --env-file that were not imported": listed(installation.answers.env_file.keys() - loaded.variables.keys()),
+        "Variables of the command that must come from --env-file or `celery-stack variables set`": listed(withheld),
         "Variables from the command and the source": listed(f"{name}={value}" for name, value in loaded.production.items()),
     }
     return "\n".join([loaded.plain.failure, *(f"{label}: {text}" for label, text in lines.items() if text)])

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from .entry_points import all_settings_modules
 from .installation import Installation
-from .loading import Loaded, load
+from .loading import Loaded, Report, load
 from .questions import InspectionError, Question, listed
 from .search import DEVELOPMENT, SEARCHED
 
@@ -34,6 +34,8 @@ def choose(installation: Installation) -> tuple[Loaded, list[Question]]:
         questions.insert(0, Question("settings", f"{best.candidate} lacks its tasks with the settings {modules[0]}.", choices))
     if len(modules) > 1:
         questions.append(Question("settings", "Several settings modules could be the one for production.", modules))
+    if installation.evidence.question:
+        questions.insert(0, installation.evidence.question)
     if best.plain.is_debug:
         names_read = listed(name for name in best.read if name.endswith("DEBUG"))
         cause = f"Turn it off with {names_read}" if names_read else "If a variable controls it, set that"
@@ -46,17 +48,26 @@ def choose(installation: Installation) -> tuple[Loaded, list[Question]]:
 
 def _lacks_tasks(installation: Installation, loaded: Loaded) -> bool:
     """Return whether no task module was imported. Celery's guide for Django puts a sample task beside the instance."""
-    modules = installation.findings.task_modules(loaded.candidate.root) - {loaded.candidate.module, f"{loaded.candidate.module}.celery"}
-    return not loaded.plain.tasks or (bool(modules) and modules.isdisjoint(loaded.plain.modules))
+    own = {loaded.candidate.module, f"{loaded.candidate.module}.celery"}
+    modules = installation.findings.task_modules(loaded.candidate.root).keys() - own
+    return not loaded.plain.tasks or (bool(modules) and modules <= unimported_task_modules(installation, loaded, loaded.plain))
+
+
+def unimported_task_modules(installation: Installation, loaded: Loaded, report: Report) -> set[str]:
+    """Return the modules that define tasks, but that were imported under no name."""
+    modules = installation.findings.task_modules(loaded.candidate.root)
+    return {name for name, file in modules.items() if name not in report.modules and str(file) not in report.files}
 
 
 def _doubts(installation: Installation, best: Loaded, attempts: list[Loaded]) -> Iterator[str]:
     report, is_guess = best.plain, best.candidate.origin == SEARCHED
     rivals = [one for one in attempts if one.plain.tasks.keys() - report.tasks.keys()]
-    # A candidate that failed to load may be the right one.
-    rivals += [one for one in (attempts[1:] if report.error else attempts[: attempts.index(best)]) if one.plain.error]
-    if (rivals and not installation.failure) or installation.elsewhere:
+    if rivals or installation.elsewhere:
         yield "The source has several Celery applications."
+    # A more likely candidate that failed to load may be the right one.
+    for failed in attempts[: attempts.index(best)]:
+        if failed.plain.error:
+            yield f"{failed.candidate} may be the application instead of {best.candidate}, but it does not load: {failed.plain.failure}."
     if is_guess and (workers := [one for one in installation.evidence.workers if one.application]):
         yield f"{workers[0].origin} starts {workers[0].application}, which is not a module in the source."
     if report.error:

@@ -8,8 +8,9 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from ..inventories.application_environment import escaped
+from ..inventories.env_file import RESERVED
 from ..model.application.runtime import SOFT_TIME_LIMIT, TIME_LIMIT, time_limit
-from .commands import WITHHELD, Command
+from .commands import SOURCED, WITHHELD, Command
 from .questions import listed
 
 PASSED_ON = {"--include": r"[\w.,-]+", "--max-tasks-per-child": r"\d+", "--optimization": "default|fair", "--prefetch-multiplier": r"\d+"}
@@ -85,6 +86,9 @@ def propose(commands: Sequence[Command], queues: list[str], declared: Sequence[s
         options = ["a stray argument" if name == WITHHELD else name for name in left]
         if lost := [*options, *command.withheld, *(() if command.is_worker else variables)]:
             remarks.append(f"Not carried over from `{command}`: {listed(lost, len(lost))}.")
+        if private := [name for name in command.withheld if name not in (SOURCED, "REMAP_SIGTERM") and not RESERVED.fullmatch(name)]:
+            problem = f"a command's value for {listed(private)} may be a secret, a server's address, unknown or meant for development"
+            remarks.append(f"Environment: {problem}. Give it with --env-file or `celery-stack variables set`.")
     workers = workers or [{"queues": list(queues)}]
     if orphans := [name for name in queues if not any(name in worker["queues"] for worker in workers)]:
         workers[0]["queues"] += orphans

@@ -33,7 +33,11 @@ KNOWN_SETTING = re.compile(
 )
 _WORD = r"([A-Z]?[a-z]{1,16}\d?|[A-Z]{1,8}|\d{1,3})"
 #: Words and numbers as in a name, a path, a mail address or the URL of a site. They occur in ordinary log lines.
-READABLE = re.compile(rf"(https?://|/)?{_WORD}([-_./@]{_WORD}|:\d{{1,5}}){{0,5}}/?")
+READABLE = re.compile(rf"(https?://|/|(\.\.?/){{1,5}})?{_WORD}([-_./@]{_WORD}|:\d{{1,5}}){{0,5}}/?")
+#: Compose and shells read `${NAME:?message}` as `${NAME}`, but refuse an unset variable. With the colon, they also refuse an empty one.
+REQUIRED_REFERENCE = re.compile(r"\$\{([A-Za-z_]\w*)(:?)\?[^{}]*\}")
+#: Their other expressions, which python-dotenv would leave as text: `${NAME:+value}`, `${NAME:=value}` and nested references.
+OTHER_REFERENCE = re.compile(r"\$\{[A-Za-z_]\w*:(?:[+=?][^{}]*\}|[-+=?][^{}]*\$\{)")
 
 
 def is_secret(name: str, value: str) -> bool:
@@ -55,7 +59,7 @@ def storage_of(name: str, value: str) -> Storage:
 def read(path: Path, *, strict: bool = True, warn: Callable[[str], None] = lambda _: None) -> dict[str, str]:
     """Return a file's variables. `${NAME}` refers to an earlier line, never to this machine's environment.
 
-    `warn` gets a sentence for each variable in which a `$NAME` stays literal.
+    `warn` gets a sentence for each variable in which a `$NAME` stays literal, and for each name that is skipped.
 
     Raises:
         EditError: if the file is unreadable, or, if `strict`, it is empty or a line is invalid. The message contains no value.
@@ -74,23 +78,34 @@ def read(path: Path, *, strict: bool = True, warn: Callable[[str], None] = lambd
         raise EditError(f"Cannot read {path}: {error.strerror}.") from None
     except ValueError:
         raise EditError(f"{path} is not UTF-8. Save it with that encoding.") from None
-    found: dict[str, str] = {}
+    known: dict[str, str] = {}
     for name, value, (line, number), is_invalid in parse_stream(io.StringIO(text, newline=None)):
-        is_literal = line.partition("=")[2].lstrip().startswith("'")
-        atoms = [] if is_literal else list(parse_variables(value or ""))
+        blank_lines = line.removesuffix(line.lstrip()).count("\n")
+        place = f"Line {number + blank_lines} of {path}"
+        # Another name could be a line of a secret that lacks its quotes.
+        subject = name if re.fullmatch(r"[\w.-]{1,40}", name or "") else "a variable"
+        expandable = "" if line.partition("=")[2].lstrip().startswith("'") else value or ""
+        plain = REQUIRED_REFERENCE.sub(r"${\1}", expandable)
+        atoms = list(parse_variables(plain))
         problem = ""
-        # A name without a value leaves the variable unset.
-        if is_invalid or (name and (not NAME.fullmatch(name) or "\0" in (value or ""))):
+        if is_invalid or "\0" in (value or ""):
             problem = "is not of the form NAME=value"
-        elif any(isinstance(atom, Variable) and atom.name not in found and atom.default is None for atom in atoms):
-            problem = f"sets {name} from a variable that no earlier line defines. Define it, or put the value in single quotes"
+        elif OTHER_REFERENCE.search(plain):
+            problem = f"sets {subject} from an expression that cannot be expanded. Write its value, or put it in single quotes"
+        elif any(isinstance(atom, Variable) and atom.name not in known and atom.default is None for atom in atoms):
+            problem = f"sets {subject} from a variable that no earlier line defines. Define it, or put the value in single quotes"
+        elif any(colon and not known.get(other) for other, colon in REQUIRED_REFERENCE.findall(expandable)):
+            problem = f"sets {subject} from a variable that must not be empty. Give that variable a value"
+        # A name without a value leaves the variable unset.
         elif name and value is not None:
-            if not is_literal and any(word in found or word.isupper() for word in re.findall(r"\$([A-Za-z_]\w+)", value)):
-                warn(f"{name} contains a $NAME, which stays literal. To expand it as Compose and shells do, write ${{NAME}}.")
-            found[name] = value if is_literal else "".join(atom.resolve(found) for atom in atoms)
+            if any(word in known or word.isupper() for word in re.findall(r"\$([A-Za-z_]\w+)", plain)):
+                warn(f"{subject} contains a $NAME, which stays literal. To expand it as Compose and shells do, write ${{NAME}}.")
+            known[name] = "".join(atom.resolve(known) for atom in atoms) if plain else value
         if problem and strict:
-            blank_lines = line.removesuffix(line.lstrip()).count("\n")
-            raise EditError(f"Line {number + blank_lines} of {path} {problem}.")
+            raise EditError(f"{place} {problem}.")
+        if name and not NAME.fullmatch(name):
+            warn(f"{place} is not imported. It names {subject}, but a service's variables need names like MY_NAME_2.")
+    found = {name: value for name, value in known.items() if NAME.fullmatch(name)}
     if strict and not found:
-        raise EditError(f"{path} defines no variable.")
+        raise EditError(f"{path} defines no variable with a name like MY_NAME_2.")
     return found

@@ -1,0 +1,129 @@
+"""How `init` chooses among a team's launch files, and names those that it does not use."""
+
+import pytest
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import commands, entry_points, evidence, search
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import Answers, InspectionError
+
+from support.build_site import write
+
+SETTINGS = commands.SETTINGS
+
+
+def compose(options, *lines):
+    return "\n    ".join(["services:\n  worker:", "image: shop", f"command: celery -A shop worker {options}", *lines]) + "\n"
+
+
+def unit(options, *lines):
+    return "\n".join(["[Service]", *lines, f"ExecStart=celery -A shop worker {options}"])
+
+
+def read(folder, files, given=(), answer=()):
+    return evidence.read(write(folder, files).rglob("*"), folder, [commands.given(text, "worker") for text in given], answer)
+
+
+STAGING = {"compose.yml": compose("-c 8"), "compose.staging.yml": compose("-c 1", f"environment: [{SETTINGS}=shop.staging]")}
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        STAGING,
+        {"compose.yml": compose("-Q a,b"), "compose.uat.yml": compose("-Q a")},
+        {"compose.yml": compose("-c 8"), "compose.qa.yml": f"services:\n  worker:\n    environment: {{{SETTINGS}: shop.qa}}"},
+        {"live.service": unit("-Q a", f"Environment={SETTINGS}=shop.live"), "second.service": unit("-Q b", f"Environment={SETTINGS}=b")},
+        {"prod/Procfile": "w: celery -A shop worker -c 8", "prod/compose.yml": compose("-c 4")},
+        {"Procfile": "b: celery -A shop beat -S django", "beat.service": "ExecStart=celery -A shop beat"},
+    ],
+)
+def test_files_of_one_rank_that_disagree_become_a_question(tmp_path, files):
+    first, second = files
+
+    found = read(tmp_path, files)
+
+    assert (found.question.option, found.question.choices) == ("launch_file", [first, second])
+    assert {one.origin for one in found.commands} == {first}
+
+
+@pytest.mark.parametrize(("answer", "concurrency", "settings"), [("compose.yml", "8", []), ("compose.staging.yml", "1", ["shop.staging"])])
+def test_answer_selects_the_commands_and_the_variables(tmp_path, answer, concurrency, settings):
+    found = read(tmp_path, STAGING, answer=[answer])
+
+    assert [one.options["--concurrency"] for one in found.workers] == [concurrency]
+    assert (found.question, found.is_disputed, list(found.variables.get(SETTINGS, ()))) == (None, False, settings)
+
+
+def test_answer_without_a_command_is_refused(tmp_path):
+    with pytest.raises(InspectionError, match=r"--launch-file names compose\.yaml,"):
+        read(tmp_path, STAGING, answer=["compose.yaml"])
+
+
+@pytest.mark.parametrize(("files", "given"), [({}, ["celery -A shop worker"]), ({"prod.service": unit("")}, [])])
+def test_settings_of_another_environments_workers_are_doubted(tmp_path, files, given):
+    found = read(tmp_path, STAGING | files | {"shop.py": f"os.environ.setdefault('{SETTINGS}', 'shop.settings')\napp = Celery()"}, given)
+    findings = search.search([tmp_path / "shop.py"], tmp_path)
+
+    assert list(entry_points.settings_modules(findings.candidates[0], findings, found, Answers())) == ["shop.settings", "shop.staging"]
+
+
+def test_files_with_the_same_effect_raise_no_question(tmp_path):
+    found = read(tmp_path, {"Procfile": "w: celery -A shop.celery:app worker -l info -Q b,a -c2", "compose.yml": compose("-Q a,b -c 2")})
+
+    assert (found.question, found.remarks, len(found.workers)) == (None, [], 1)
+
+
+def test_combined_and_outranked_files_are_named(tmp_path):
+    found = read(tmp_path, {"a.service": unit("-Q a"), "b.service": unit("-Q b"), "compose.dev.yml": compose("")})
+
+    assert (found.question, len(found.workers)) == (None, 2)
+    assert "compose.dev.yml gave way to a.service, b.service" in found.remarks[0]
+    assert "a.service, b.service were combined" in found.remarks[1]
+
+
+def test_compose_file_for_production_extends_the_base_file(tmp_path):
+    overlay = f"services:\n  worker:\n    deploy: {{replicas: 3}}\n    environment: {{{SETTINGS}: shop.live}}"
+
+    (worker,) = read(tmp_path, {"docker-compose.yml": compose("-c 8"), "docker-compose.prod.yml": overlay}).workers
+
+    assert (worker.options["--concurrency"], worker.copies, worker.settings_module) == ("8", 3, "shop.live")
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("compose.yml", compose("-Q mail", "restart: always\t# also after a reboot")),
+        ("compose.yml", compose("-Q mail", "deploy: global", "environment: 1", "token: !vault x")),
+        ("compose.yml", compose("-Q ${QUEUE:?name a queue}", "environment: {QUEUE: mail}")),
+        ("compose.yml.j2", compose("-Q mail", "user: {{ shop_user }}")),
+        ("a.service", unit("-Q mail", "Environment=NOTE=it's", "ExecStart")),
+        ("a.conf", "[program:idle]\n[program:a]\ncommand=celery -A shop worker -Q mail"),
+        ("fly.toml", 'processes = {\n  w = "celery -A shop worker -Q mail",\n}'),
+    ],
+)
+def test_unusual_but_valid_file_is_read(tmp_path, name, text):
+    found = read(tmp_path, {name: text})
+
+    assert ([one.names("--queues") for one in found.workers], found.remarks) == ([["mail"]], [])
+
+
+def test_supervisors_own_variables_reach_its_programs(tmp_path):
+    text = f'[supervisord]\nenvironment={SETTINGS}="shop.live",A=1\n[program:a]\nenvironment=A=2\ncommand=celery -A shop worker'
+
+    assert read(tmp_path, {"supervisord.conf": text}).examples == {SETTINGS: "shop.live", "A": "2"}
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "reason"),
+    [
+        ("compose.yml", compose("", "password: hunter2: x"), "not valid YAML at line 5"),
+        ("chart/worker.yaml", "{{- if .Values.on }}\n" + compose(""), "a template, or not valid YAML"),
+        ("a.conf", "hunter2\n[program:a]\ncommand=celery -A shop worker", "not a valid INI file"),
+        ("heroku.yml", "run:\n  worker: celery -A shop worker", "no plain `celery worker`"),
+        ("Procfile", "w: celery -A shop worker -n 'hunter2", "no plain `celery worker`"),
+        ("main.tf", 'command = [\n  "celery",\n  "-A", "shop",\n  "worker"]', "init does not read this kind of file"),
+    ],
+)
+def test_file_that_mentions_a_worker_but_gives_none_is_named(tmp_path, name, text, reason):
+    (remark,) = read(tmp_path, {name: text, "run.sh": "celery -A shop worker", "shop.py": "# For the celery worker"}).remarks
+
+    assert f"from {name} ({reason}" in remark
+    assert "hunter2" not in remark
