@@ -9,6 +9,10 @@
   any_errors_fatal: true
   max_fail_percentage: 0
   tasks:
+    - name: Copy the pauses to a new broker
+      ansible.builtin.import_tasks: ../tasks/copy_pauses.yml
+      tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]
+
     - name: Stop if no host is new and no command is due
       ansible.builtin.meta: end_play
       when: ansible_play_hosts | map('extract', hostvars) | map(attribute='__celery_app_checked.commands_due', default=true) is not any

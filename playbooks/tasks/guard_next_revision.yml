@@ -21,13 +21,3 @@
 
 - name: Check the stored data
   ansible.builtin.import_tasks: guard_stored_data.yml
-
-- name: Copy the pauses to the new broker
-  celery_platform.stack._copy_pauses:
-    application: "{{ celery_app_name }}"
-    queues: "{{ __celery_app.queue_names }}"
-  become: true
-  vars:
-    __current: "{{ __stored_revisions.applications[celery_app_name].settings.broker_url | default('') }}"
-    __next: "{{ __stored_revisions.wanted[celery_app_name].settings.broker_url | default('') }}"
-  when: __current not in ['', __next]

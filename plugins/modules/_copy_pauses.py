@@ -10,12 +10,16 @@ description: Reads the pauses with the current revision, and stores them with th
 options:
   application: {description: The name of the deployed application., type: str, required: true}
   queues: {description: The queues of the next revision., type: list, elements: str, required: true}
+  resume:
+    description: Whether to resume the queues that only the new broker has paused. Those pauses remain from its earlier use.
+    type: bool
+    required: true
 author: Celery Platform
 """
 
 RETURN = r"""
-paused:
-  description: The queues that were paused in the new broker.
+queues:
+  description: The queues that were paused or resumed in the new broker.
   returned: success
   type: list
 """
@@ -29,13 +33,17 @@ from ..module_utils.releases.pauses import copy_pauses
 def main() -> None:
     """Run the module."""
     module = AnsibleModule(
-        {"application": {"type": "str", "required": True}, "queues": {"type": "list", "elements": "str", "required": True}}
+        {
+            "application": {"type": "str", "required": True},
+            "queues": {"type": "list", "elements": "str", "required": True},
+            "resume": {"type": "bool", "required": True},
+        }
     )
     try:
-        paused = copy_pauses(module, module.params["application"], module.params["queues"])
+        queues = copy_pauses(module, module.params["application"], module.params["queues"], module.params["resume"])
     except ScriptError as error:
         module.fail_json(msg=f"{error}. No service was switched to the new broker.")
-    module.exit_json(changed=bool(paused), paused=paused)
+    module.exit_json(changed=bool(queues), queues=queues)
 
 
 if __name__ == "__main__":

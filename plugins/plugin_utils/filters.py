@@ -82,6 +82,7 @@ FILTERS: dict[str, Callable[..., object]] = {
     "runbook_pages": runbooks.runbook_pages,
     # Stored data and backups
     "backup_key_ids": stored_data.backup_key_ids,
+    "_changes_broker": stored_data.changes_broker,
     "encryption_key_ids": stored_data.encryption_key_ids,
     "storage_plans": stored_data.storage_plans,
     "stranded_data": stored_data.stranded_data,

@@ -132,6 +132,18 @@ def storage_plans(hostvars: Facts, groups: Facts, hosts: Sequence[str], variable
     return list(plans.values())
 
 
+def changes_broker(hostvars: Facts, groups: Facts, host: str, application: str) -> bool:
+    """Return whether a host has compared two revisions whose tasks are in different stores. A new port or member is no such change."""
+    compared = hostvars[host].get("__stored_revisions", {})
+    revisions = [compared.get(kind, {}).get(application, {}) for kind in ("applications", "wanted")]
+    urls = {revision.get("settings", {}).get("broker_url") for revision in revisions}
+    if None in urls or len(urls) == 1:
+        return False
+    own = _own_addresses(hostvars, groups, host)
+    before, after = (storage_rules.Profile(_located(revision, application, own)) for revision in revisions)
+    return not after.broker.holds_data_of(before.broker)
+
+
 def _answer(answers: Iterable[Facts], survey: Facts) -> Facts:
     """Return the answer to a survey. A Redis that has just restarted also claims to be the master, so the fullest answer is used."""
     found = [answer for answer in answers if answer["id"] == survey["id"]]

@@ -24,27 +24,45 @@ def _ask(module: AnsibleModule, application: str, revision: str, *arguments: str
         raise ScriptError(printable(last_line, 300)) from None
 
 
-def copy_pauses(module: AnsibleModule, application: str, queues: Collection[str]) -> list[str]:
-    """Return the queues that this call has paused. `queues` are those of the next revision.
+def _pauses(module: AnsibleModule, application: str, revision: str) -> dict[str, Any]:
+    """Return the pause of each paused queue in a revision's broker. Raises ScriptError."""
+    rows = _ask(module, application, revision, "queues", "--json")["queues"]
+    return {row["name"]: row["paused"] for row in rows if row.get("paused")}
+
+
+def copy_pauses(module: AnsibleModule, application: str, queues: Collection[str], resume: bool) -> list[str]:
+    """Return the queues that this call has paused or resumed.
+
+    Args:
+        module: runs the commands.
+        application: the name of the deployed application.
+        queues: the queues of the next revision.
+        resume: whether to remove the other pauses from the new broker, which has kept them since the application last used it.
 
     Raises:
-        ScriptError: if the new broker does not store a pause.
+        ScriptError: if the new broker does not store a change.
     """
     try:
-        rows = _ask(module, application, "current", "queues", "--json")["queues"]
+        pauses = _pauses(module, application, "current")
     except ScriptError as error:
         # The deploy may be the repair: the broker can be lost, or already have its new address.
         module.warn(f"The previous broker settings of {application} do not work, so no pause was copied: {error}")
         return []
-    paused = []
-    for row in rows:
-        if not row.get("paused") or row["name"] not in queues:
+    try:
+        stored = _pauses(module, application, "next")
+    except ScriptError as error:
+        raise ScriptError(f"The pauses in the new broker cannot be read: {error}") from None
+    changed = []
+    for queue in queues:
+        if queue in pauses and queue not in stored:
+            action = ["pause", *(f"--{name}={pauses[queue][name]}" for name in ("reason", "by") if pauses[queue].get(name))]
+        elif queue in stored and queue not in pauses and resume:
+            action = ["resume"]
+        else:
             continue
-        details = [f"--{name}={row['paused'][name]}" for name in ("reason", "by") if row["paused"].get(name)]
         try:
-            answer = _ask(module, application, "next", "pause", "--json", *details, "--", row["name"])
+            _ask(module, application, "next", *action, "--json", "--", queue)
         except ScriptError as error:
-            raise ScriptError(f"The queue {row['name']} is paused, but cannot be paused in the new broker: {error}") from None
-        if answer["changed"]:
-            paused.append(row["name"])
-    return paused
+            raise ScriptError(f"Cannot {action[0]} the queue {queue} in the new broker: {error}") from None
+        changed.append(queue)
+    return changed

@@ -50,6 +50,9 @@
     - name: Check that the new revision reads all stored data
       ansible.builtin.import_tasks: ../../../playbooks/tasks/guard_next_revision.yml
 
+    - name: Copy the pauses to a new broker
+      ansible.builtin.import_tasks: ../../../playbooks/tasks/copy_pauses.yml
+
     - name: Run the deploy commands
       ansible.builtin.import_tasks: migrate.yml
 
