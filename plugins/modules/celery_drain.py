@@ -19,7 +19,7 @@ options:
   note:
     description: >-
       For C(drained), a note that records who drained the host and when. An operation that undrains the host afterwards begins its note
-      with "for". An existing note is kept, except that an operator's note replaces that of an operation.
+      with "for". An existing note is kept, except that an operator's note replaces that of an operation, or of the host itself.
     type: str
     default: ""
   only_note: {description: "For C(active), do nothing unless the host is drained with a note that begins with this text.", type: str}
@@ -49,6 +49,7 @@ from ..module_utils.host.systemd_units import (
     UnitError,
     drained_note,
     is_temporary_drain,
+    is_unrequested_drain,
     remove_files,
     replace_file,
     result_of,
@@ -65,8 +66,9 @@ def drain(systemd: Systemd, units: list[str], note: str, check: bool) -> dict[st
         UnitError: if a unit does not stop.
         OSError: if the mark cannot be written.
     """
-    # Otherwise the run that finishes an interrupted operation would end the operator's drain.
-    marks = not os.path.exists(DRAINED) or (is_temporary_drain(drained_note()) and not is_temporary_drain(note))
+    # Otherwise the run that finishes an interrupted operation would end the operator's drain, or `status` would still report a problem.
+    is_replaceable = is_temporary_drain(drained_note()) or is_unrequested_drain(drained_note())
+    marks = not os.path.exists(DRAINED) or (is_replaceable and not is_temporary_drain(note))
     running = [unit for unit in units if systemd.show(unit)["ActiveState"] not in ("inactive", "failed")]
     if marks and not check:
         replace_file(DRAINED, f"# {note}\ncelery_host_drained 1\n")

@@ -10,8 +10,13 @@ from types import SimpleNamespace
 from zoneinfo import ZoneInfo
 
 import pytest
+from ansible_collections.celery_platform.stack.plugins.module_utils.health import survey
+from ansible_collections.celery_platform.stack.plugins.module_utils.health.expected import Expected
+from ansible_collections.celery_platform.stack.plugins.module_utils.host import systemd_units
 from ansible_collections.celery_platform.stack.plugins.module_utils.migration import plain_schedule
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases.pauses import copy_pauses
+from ansible_collections.celery_platform.stack.plugins.modules import celery_drain
+from ansible_collections.celery_platform.stack.plugins.plugin_utils import stored_data
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import ROLES
 from celery import Celery
 from celery.beat import ScheduleEntry
@@ -40,24 +45,66 @@ def test_first_deploy_refuses_a_second_beat(tmp_path, groups, beats, ignored, is
     assert site.value("__migration.competing_beats") == (["old.service"] if is_refused else [])
 
 
-@pytest.mark.parametrize("changed", ["etc/machine-id", "var/lib/cloud/data/instance-id"])
-def test_copied_disk_drains_itself_once(tmp_path, changed):
-    for directory in ("etc/celery", "var/lib/cloud/data", "var/lib/celery-platform-machine"):
-        (tmp_path / directory).mkdir(parents=True)
-    for file in ("etc/machine-id", "var/lib/cloud/data/instance-id"):
-        (tmp_path / file).write_text("original\n")
-    marker = tmp_path / "etc/celery/drained.prom"
+def boot(root, uuid, instance):
+    """Run the check of a boot in which the firmware and cloud-init report these IDs, or none. Return whether the host is drained."""
+    for directory in ("etc/celery", "var/lib/celery-platform-machine", "sys/class/dmi/id", "run/cloud-init", "var/lib/cloud/data"):
+        (root / directory).mkdir(parents=True, exist_ok=True)
+    for file, value in {"sys/class/dmi/id/product_uuid": uuid, "run/cloud-init/.instance-id": instance}.items():
+        (root / file).unlink(missing_ok=True)
+        if value:
+            (root / file).write_text(f"{value}\n")
+    if instance:
+        (root / "var/lib/cloud/data/instance-id").write_text(f"{instance}\n")
+    subprocess.run([ROLES / "celery_app/files/drain-copy", root], check=True)
+    return (root / "etc/celery/drained.prom").exists()
 
-    def is_drained_after_boot():
-        subprocess.run([ROLES / "celery_app/files/drain-copy", tmp_path], check=True)
-        return marker.exists()
 
-    assert [is_drained_after_boot(), is_drained_after_boot()] == [False, False]
-    (tmp_path / changed).write_text("copy\n")
-    assert is_drained_after_boot()
-    assert marker.read_text().endswith("another machine\ncelery_host_drained 1\n")
-    marker.unlink()
-    assert not is_drained_after_boot()
+@pytest.mark.parametrize(
+    ("boots", "drains"),
+    [
+        pytest.param([("a", "i-1"), ("b", "i-2")], True, id="copy in a cloud"),
+        pytest.param([("a", None), ("b", None)], True, id="copy without cloud-init"),
+        pytest.param([("a", "i-1"), ("b", None)], True, id="copy after cloud-init was disabled"),
+        pytest.param([("a", "i-1"), ("b", "iid-datasource-none")], True, id="copy without a metadata service"),
+        pytest.param([("a", None), (None, None), ("b", None)], True, id="copy after a boot without a UUID"),
+        pytest.param([("a", "i-1"), ("a", "i-2")], False, id="new SSH key on Proxmox"),
+        pytest.param([("a", "i-1"), ("a", None)], False, id="cloud-init removed"),
+        pytest.param([("a", "i-1"), ("b", "i-1")], False, id="new UUID at each start"),
+        pytest.param([("a", "i-1"), ("a", "iid-datasource-none"), ("b", "i-1")], False, id="new UUID after a metadata outage"),
+        pytest.param([("a", "i-1"), ("a", "i-2"), ("b", "i-2")], False, id="sources change in different boots"),
+        pytest.param([("A", None), ("a", None)], False, id="UUID in another case"),
+        pytest.param([("a", "i-1"), (None, "i-2")], False, id="UUID disappears"),
+        pytest.param([(None, "i-1"), ("a", "i-2")], False, id="UUID appears"),
+    ],
+)
+def test_host_drains_itself_only_if_its_sources_agree(tmp_path, boots, drains):
+    assert [boot(tmp_path, *identifiers) for identifiers in boots] == [False] * (len(boots) - 1) + [drains]
+
+    (tmp_path / "etc/celery/drained.prom").unlink(missing_ok=True)
+    assert not boot(tmp_path, *boots[-1])
+
+
+def test_record_of_the_last_release_drains_nothing(tmp_path):
+    (tmp_path / "var/lib/celery-platform-machine").mkdir(parents=True)
+    (tmp_path / "var/lib/celery-platform-machine/identity").write_text(f"{'0' * 64}  -\n")
+
+    assert [boot(tmp_path, "a", "i-1"), boot(tmp_path, "b", "i-2")] == [False, True]
+
+
+def test_unrequested_drain_is_a_problem_until_an_operator_drains_the_host(tmp_path, monkeypatch):
+    for module in (systemd_units, celery_drain):
+        monkeypatch.setattr(module, "DRAINED", str(tmp_path / "etc/celery/drained.prom"))
+    check = survey.probes_of(Expected("app1"), "")["drain"]
+    boot(tmp_path, "a", None)
+    assert check().findings == []
+
+    boot(tmp_path, "b", None)
+    celery_drain.drain(None, [], "for an upgrade, since 2027-01-01 00:00 UTC", check=False)
+    (finding,) = check().findings
+    assert (finding.name, finding.level, finding.next_command) == ("HostDrainedItself", "problem", "undrain app1")
+
+    celery_drain.drain(None, [], "since 2027-01-01 00:00 UTC, by deploy", check=False)
+    assert check().findings == []
 
 
 class Harmful:
@@ -99,9 +146,33 @@ def test_pauses_reach_the_new_broker_before_its_workers(tmp_path, redis_url):
         run = site.run("python", "-m", "celery_platform.cli", *command[command.index("celery-platform") + 1 :], check=False)
         return run.returncode, run.stdout, run.stderr
 
+    site.set(broker_url=f"{redis_url}/1")
+    sites.cli(site, "pause", "default", "--reason=from the last use of this broker")
     site.set(broker_url=f"{redis_url}/0")
     sites.cli(site, "pause", "mail", "--reason=-- the provider is down", "--by=ops")
+    module = SimpleNamespace(run_command=run_command)
 
-    assert copy_pauses(SimpleNamespace(run_command=run_command), "shop", ["default", "mail"]) == ["mail"]
-    pause = json.loads(sites.cli(site, "pause", "mail", "--dry-run", "--json").stdout)
-    assert (pause["changed"], pause["paused"]["reason"], pause["paused"]["by"]) == (False, "-- the provider is down", "ops")
+    assert copy_pauses(module, "shop", ["default", "mail"], resume=False) == ["mail"]
+    assert copy_pauses(module, "shop", ["default", "mail"], resume=True) == ["default"]
+    pauses = {row["name"]: row["paused"] for row in json.loads(sites.cli(site, "queues", "--json").stdout)["queues"]}
+    assert (pauses["default"], pauses["mail"]["reason"], pauses["mail"]["by"]) == (None, "-- the provider is down", "ops")
+
+
+@pytest.mark.parametrize(
+    ("url", "changes"),
+    [
+        ("redis://shop@10.0.0.1:6379/0", False),
+        ("rediss://shop@10.0.0.1:6380/0", False),
+        ("sentinel://shop@10.0.0.1:26379/0", False),
+        ("amqp://shop@10.0.0.1:5672/shop", True),
+        ("redis://shop@redis.example.com:6379/0", True),
+    ],
+)
+def test_pauses_are_copied_only_to_another_store(url, changes):
+    def revision(broker_url):
+        return {"shop": {"settings": {"broker_url": broker_url, "queues": ["default"]}, "key_ids": []}}
+
+    compared = {"applications": revision("redis://shop@10.0.0.1:6379/0"), "wanted": revision(url)}
+    hostvars = {"one": {"redis_address": "10.0.0.1", "site_internal_address": "10.0.0.1", "__stored_revisions": compared}}
+
+    assert stored_data.changes_broker(hostvars, {"redis": ["one"]}, "one", "shop") is changes

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
 
-from . import certificates, monitoring, packages, redis, resources
+from . import certificates, monitoring, packages, redis, resources, units
 from .expected import Expected, Outcome
 from .findings import PROBLEM, failed
 
@@ -19,6 +19,7 @@ def probes_of(expected: Expected, deployed_release: str) -> dict[str, Probe]:
     probes: dict[str, Probe] = {
         "disks": partial(resources.check_disks, expected.host),
         "memory": partial(resources.check_memory, expected.host),
+        "drain": partial(units.check_drain, expected.host),
         "kernel": partial(packages.check_reboot, expected.host),
         "system release": partial(packages.check_release, expected, deployed_release),
         **{f"state of {kind}": partial(redis.check, expected, kind) for kind in expected.servers},

@@ -12,9 +12,10 @@ from ..host import systemctl
 from ..host.checks_layout import TIMER
 from ..host.ownership import is_managed
 from ..host.service_health import FROZEN, unit_fault
-from ..host.systemd_units import DRAINED, STOPPED_BY_DRAIN, drained_note
+from ..host.systemd_units import DRAINED, STOPPED_BY_DRAIN, drained_note, is_unrequested_drain
 from ..host.text import printable
 from ..releases.service_state import LOOP_RESTARTS, LOOP_SECONDS
+from .expected import Outcome
 from .findings import DETAIL_LENGTH, Finding
 
 #: The services that are checked if a role has configured them, even if the inventory no longer expects them.
@@ -147,3 +148,12 @@ def check(host: str, rows: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
             # The application's log shows whether a rollback or a changed setting is the remedy.
             crashes = state in ("failed", "restarting") and re.match(r"celery-.+-(worker@|beat$|companion@|timer@)", unit)
             yield Finding(name, host, f"{unit} on {host} is {state}", unit, row["what"], command=f"logs --limit {host}" if crashes else "")
+
+
+def check_drain(host: str) -> Outcome:
+    """Report a drain that no operator has asked for. The other checks accept the stopped services of any drained host."""
+    note = drained_note()
+    if not is_unrequested_drain(note):
+        return Outcome()
+    remedy = "its workers and beat stay stopped. If no other machine runs as this host, undrain it. To keep it out of service, drain it"
+    return Outcome([Finding("HostDrainedItself", host, f"{host} has drained itself {note}", detail=remedy)])

@@ -83,6 +83,11 @@ def is_temporary_drain(note: str) -> bool:
     return note.startswith("for ")
 
 
+def is_unrequested_drain(note: str) -> bool:
+    """Return whether a drain's note is that of the role's script `drain-copy`, with which a host drains itself at boot."""
+    return note.endswith("because its disk was copied from another machine")
+
+
 class UnitError(Exception):
     """A unit does not come into its state; the message holds the end of its journal."""
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from ansible.module_utils.basic import AnsibleModule
 
 from ..host.systemd_units import Systemd
-from . import v0_1_0, v0_2_0, v0_9_0
+from . import v0_1_0, v0_2_0, v0_9_0, v0_10_0
 
 #: Stands for the services of a host that has no revisions yet. The host cannot return to them, but is not new either.
 UNMIGRATED_REVISION = "0.1.0"
@@ -63,12 +63,13 @@ def before_restart(systemd: Systemd, top: str) -> None:
 
 
 def after_switch(top: str, current: str) -> None:
-    """Update the revisions that no longer run. `top` is the application's directory.
+    """Update the revisions that no longer run, and remove obsolete records. `top` is the application's directory.
 
     Raises:
         OSError: if a file cannot be changed.
     """
     v0_9_0.close_environment_files(top, current)
+    v0_10_0.remove_machine_hash()
 
 
 def after_removal(systemd: Systemd, top: str) -> None:

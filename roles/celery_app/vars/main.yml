@@ -18,4 +18,4 @@ __celery_app_requirements: "{{ celery_app_requirements | celery_platform.stack.p
 __celery_app_copy_check:
   unit: celery-platform-drain-copy.service
   program: /usr/local/lib/celery-platform-drain-copy
-  record: /var/lib/celery-platform-machine/identity
+  record: /var/lib/celery-platform-machine/firmware-uuid

@@ -192,6 +192,7 @@ tests:
       - {series: 'celery_host_finding{instance="data1", name="BrokerUpdatesPending"}', values: "1x400"}
       - {series: 'celery_host_finding{instance="data1", name="HostRebootPending"}', values: "1x400"}
       - {series: 'celery_host_finding{instance="data1", name="HostUpgradedInPlace"}', values: "1x400"}
+      - {series: 'celery_host_finding{instance="app1", name="HostDrainedItself"}', values: "1x400"}
       - {series: 'celery_host_finding{instance="data2", name="HostRebootPending"}', values: "1x60"}
     alert_rule_test:
       - {eval_time: 10m, alertname: BrokerUpdatesPending, exp_alerts: []}
@@ -221,3 +222,12 @@ tests:
               summary: The operating system of data1 was upgraded in place
               description: Its services were deployed for the previous release, and may not start again.
               runbook_url: https://ops1/prometheus/user/runbooks/HostUpgradedInPlace.html
+      - {eval_time: 4m, alertname: HostDrainedItself, exp_alerts: []}
+      - eval_time: 10m
+        alertname: HostDrainedItself
+        exp_alerts:
+          - exp_labels: {instance: app1, severity: page}
+            exp_annotations:
+              summary: app1 has drained itself
+              description: Its disk was copied from another machine. Its workers and beat stay stopped until you undrain it.
+              runbook_url: https://ops1/prometheus/user/runbooks/HostDrainedItself.html
