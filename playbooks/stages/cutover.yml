@@ -59,6 +59,20 @@
           ansible.builtin.fail:
             msg: "{{ __plain.problems | join('\n') }}"
           when: __plain.problems | default([]) | length > 0
+
+        - name: Read the old beat's last run times
+          celery_platform.stack._plain_cutover:
+            step: schedule
+            application: "{{ __migrate.application }}"
+            host: "{{ inventory_hostname }}"
+            broker: "{{ __migration.broker }}"
+            results: "{{ __migration.results }}"
+            last_runs: "{{ __files }}"
+          vars:
+            __files: "{{ ansible_play_hosts | map('extract', hostvars) | selectattr('__migrate_stopped.last_runs', 'defined')
+              | map(attribute='__migrate_stopped.last_runs') }}"
+          when: inventory_hostname == __migrate.host and __files | length > 0
+          register: __migrate_schedule
       rescue: &rescue
         - name: Stop the switch
           ansible.builtin.import_tasks: ../operations/tasks/migration_failure.yml
@@ -132,8 +146,7 @@
                 argv: [env, CELERY_REVISION=next, celery-exec, --application, "{{ celery_app_name }}", sh, -c, cat > ~/beat-last-runs.json]
                 stdin: "{{ __last_runs | to_json }}"
               vars:
-                __last_runs: "{{ ansible_play_hosts | map('extract', hostvars) | map(attribute='__migrate_stopped.last_runs', default={})
-                  | combine }}"
+                __last_runs: "{{ hostvars[__migrate.host].__migrate_schedule.last_runs | default({}) }}"
               changed_when: true
               when: "'celery_beat' in group_names and __last_runs | length > 0"
 

@@ -17,9 +17,11 @@ options:
   step:
     description:
       - C(begin) saves the revoked task IDs and starts the watchdog. C(stop) gives the old services a warm shutdown.
-      - C(commit) disables them. C(rollback) restarts them and removes the new units, and C(verify) then waits for their replies.
+      - C(schedule) combines the last run times of the stopped beats with those that RedBeat has left in Redis.
+      - C(commit) disables the services.
+      - C(rollback) restarts them and removes the new units, and C(verify) then waits for their replies.
     type: str
-    choices: [begin, stop, commit, rollback, verify]
+    choices: [begin, stop, schedule, commit, rollback, verify]
     required: true
   application: {description: The name of the new application., type: str, required: true}
   host: {description: The host's name in the inventory., type: str, required: true}
@@ -29,12 +31,21 @@ options:
     elements: dict
     default: []
   broker:
-    description: For C(begin) on one host, the old broker.
+    description: For C(begin) on one host, and for C(schedule), the old broker.
     type: dict
-    suboptions:
+    suboptions: &source
       url: {description: "The URL of one Redis or RabbitMQ server, without its password.", type: str, required: true}
       password: {description: The password for the URL., type: str, default: ""}
       key_prefix: {description: The text that precedes Celery's key names in Redis., type: str, default: ""}
+  results:
+    description: For C(schedule), the old Redis result backend. Its URL may be empty.
+    type: dict
+    suboptions: *source
+  last_runs:
+    description: For C(schedule), the result of C(stop) on each host that has stopped a beat.
+    type: list
+    elements: dict
+    default: []
   timeout: {description: "Seconds that C(stop) waits for running tasks, or C(verify) for replies.", type: int, default: 90}
 author: Celery Platform
 """
@@ -46,8 +57,8 @@ report:
   type: list
   elements: str
 last_runs:
-  description: The Unix time of each periodic task's last run, from the schedule files of the stopped beats.
-  returned: for stop
+  description: The Unix time of each periodic task's last run, by entry. C(stop) omits it if it has stopped no beat.
+  returned: for stop and schedule
   type: dict
 stopping:
   description: Whether an old service is still finishing its tasks.
@@ -66,6 +77,7 @@ from ..module_utils.migration.plain_celery import SOURCE
 from ..module_utils.migration.plain_control import FAILURES
 from ..module_utils.migration.plain_cutover import Cutover
 from ..module_utils.migration.plain_processes import BEAT, MONITOR, ServiceError
+from ..module_utils.migration.plain_redbeat import combined_last_runs
 
 
 def run_step(module: AnsibleModule) -> dict[str, Any]:
@@ -80,9 +92,12 @@ def run_step(module: AnsibleModule) -> dict[str, Any]:
         return {}
     if options["step"] == "stop":
         changed, last_runs = cutover.stop(options["timeout"]), cutover.last_runs()
-        if last_runs == {}:
-            module.warn("The old beat has no schedule file that can be read. Unless it uses django-celery-beat, its intervals start again.")
-        return {"changed": changed, "last_runs": last_runs or {}}
+        return {"changed": changed} if last_runs is None else {"changed": changed, "last_runs": last_runs}
+    if options["step"] == "schedule":
+        last_runs, warnings = combined_last_runs(options["last_runs"], [options["broker"], options["results"]])
+        for warning in warnings:
+            module.warn(warning)
+        return {"last_runs": last_runs}
     if options["step"] == "commit":
         for warning in cutover.commit():
             module.warn(warning)
@@ -97,11 +112,13 @@ def main() -> None:
     """Run the module."""
     module = UnloggedModule(
         {
-            "step": {"type": "str", "choices": ["begin", "stop", "commit", "rollback", "verify"], "required": True},
+            "step": {"type": "str", "choices": ["begin", "stop", "schedule", "commit", "rollback", "verify"], "required": True},
             "application": {"type": "str", "required": True},
             "host": {"type": "str", "required": True},
             "services": {"type": "list", "elements": "dict", "default": []},
             "broker": SOURCE | {"required": False},
+            "results": SOURCE | {"required": False},
+            "last_runs": {"type": "list", "elements": "dict", "default": []},
             "timeout": {"type": "int", "default": 90},
         }
     )

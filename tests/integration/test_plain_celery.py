@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 import subprocess
+from datetime import datetime, timedelta, timezone
 from types import SimpleNamespace
+from zoneinfo import ZoneInfo
 
 import amqp
 import pytest
 import redis
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
+from ansible_collections.celery_platform.stack.plugins.module_utils.migration.plain_redbeat import combined_last_runs
 from ansible_collections.celery_platform.stack.plugins.module_utils.redis.client import Client
 from ansible_collections.celery_platform.stack.plugins.modules import plain_celery_info, stored_data, unprefixed_tasks
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import stored_data as filters
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.status.unmigrated_tasks import unmigrated_tasks
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import intended_name
+from celery import Celery
+from redbeat import RedBeatScheduler, RedBeatSchedulerEntry
 
 from support.brokers import lasting_redis, rabbitmq, rabbitmq_node
 from support.plain_celery import PlainCelery
@@ -42,6 +47,39 @@ def inspect(url, password="", key_prefix="", results="", target=None, rabbitmqct
     module = SimpleNamespace(params=checked.validated_parameters, get_bin_path=lambda _: rabbitmqctl, run_command=rabbitmqctl)
     found = plain_celery_info.Inspection(module).run()
     return SimpleNamespace(**found | {"problems": "\n".join(found["problems"])})
+
+
+@pytest.mark.filterwarnings("ignore:RedBeat will stop falling back:DeprecationWarning")
+@pytest.mark.parametrize("zone", [ZoneInfo("Asia/Tokyo"), timezone(timedelta(hours=-5))])
+def test_last_runs_of_a_stopped_redbeat_are_found_in_any_database(port, zone):
+    def schedule(database, prefix, last_run):
+        app = Celery(set_as_current=False)
+        app.conf.update(redbeat_redis_url=f"redis://127.0.0.1:{port}/{database}", redbeat_key_prefix=prefix, result_expires=None)
+        app.conf.beat_schedule = {"daily": {"task": "report", "schedule": 86400}}
+        RedBeatScheduler(app)
+        RedBeatSchedulerEntry.from_key(f"{prefix}daily", app).next(last_run)
+        return app
+
+    moment = datetime(2026, 7, 1, 4, tzinfo=zone)
+    app = schedule(3, "shop-beat:", moment)
+    RedBeatSchedulerEntry("customer-42", "remind", 60, last_run_at=moment, app=app).save()
+    schedule(4, "redbeat:", moment + timedelta(hours=1))
+    redis.Redis(port=port, db=4).set("redbeat::lock", "the beat of another deployment")
+    redis.Redis(port=port).zadd("trains:schedule", {"trains:1": 1})
+    broker = {"url": f"redis://127.0.0.1:{port}/0", "password": "", "key_prefix": ""}
+
+    times, warnings = combined_last_runs([{"daily": 1.0, "weekly": 2.0}], [broker, broker | {"url": ""}])
+
+    assert times == {"daily": moment.timestamp(), "customer-42": moment.timestamp(), "weekly": 2.0}
+    assert [warning.rpartition(": ")[2] for warning in warnings] == ["customer-42"]
+
+
+def test_last_runs_that_cannot_be_read_are_reported():
+    broker = {"url": f"redis://127.0.0.1:{free_port()}/0", "password": "", "key_prefix": ""}
+
+    times, (unreadable, missing) = combined_last_runs([{}], [broker])
+
+    assert (times, "cannot be searched" in unreadable, "intervals start again" in missing) == ({}, True, True)
 
 
 def test_dry_run_counts_tasks_workers_and_results_and_changes_no_key(tmp_path, port):
