@@ -144,18 +144,37 @@ def test_ordering_cycle_is_found_through_other_units():
         ("find . -exec rm {} ; -print; b", [";"]),
         ("tag `date` '`quoted`'", ["`"]),
         ("a&&b; c >log 2>&1 | d $OTHER $(date)", ["&&", ";", ">", "2>&", "|", "$(", "$OTHER"]),
+        ('tag "$(date)"', ["$("]),
+        ('tag --name=v$(date) "`id`"', ["$(", "`"]),
+        ('sh -c "tag $(date) ~/a/*"', []),
+        ('tag "\\$(date)" "\\$HOME"', []),
+        ('cp a "$HOME/b"', ["$HOME"]),
+        ("cp a ~/b", ["~"]),
+        ("ls ~", ["~"]),
+        ("git diff HEAD~1 '~/a' --grep ~draft", []),
+        ("rm -f media/cache/*", ["*"]),
+        ('rm -f "my media"/*', ["*"]),
+        ("rm -rf *", ["*"]),
+        ("python manage.py loaddata *.json", ["*"]),
+        ("python prune.py logs/app.? logs/[0-9] media/{a,b}", ["?", "[", "{"]),
+        ("gunicorn --forwarded-allow-ips=* --proxy-allow-from * -b [::]:8000 -b *:8001 shop", []),
+        ("python manage.py collectstatic -i *.scss --ignore admin/* --ignore=css/*", []),
+        ("python purge.py orders.tasks.* *.example.org cache:* 'media/*' media/\\* ./shop[redis] redis://[::1]/0?db=1", []),
     ],
 )
 def test_shell_syntax_is_recognised(command, found):
     assert shell_syntax([command], ["URL"]) == found
 
 
-def test_shell_syntax_without_a_shell_is_refused(tmp_path):
-    here = site(tmp_path, celery_app_deploy_commands=["psql ${URL} && b"], celery_app_environment={"URL": "x"})
+def test_shell_syntax_is_refused_in_every_kind_of_command(tmp_path):
+    command = "psql ${URL} && b"
+    settings = {f"celery_app_{kind}_commands": [command] for kind in ("build", "deploy", "rollback")}
+    settings["celery_app_companions"] = [{"name": "export", "command": command, "schedule": "daily"}]
 
-    [problem] = map(str, here.judge())
+    problems = [str(problem) for problem in site(tmp_path, celery_app_environment={"URL": "x"}, **settings).judge()]
 
-    assert all(text in problem for text in ("celery_app_deploy_commands", "&&", "$URL", "sh -c '"))
+    assert sorted(problem.split()[0] for problem in problems) == sorted(settings)
+    assert all(text in problem for text in ("&&", "$URL", "sh -c '") for problem in problems)
 
 
 def test_broker_url_reaches_the_variables_of_the_application(tmp_path):

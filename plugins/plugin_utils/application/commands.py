@@ -1,10 +1,10 @@
-"""Validates and reports the application's deploy and rollback commands, which are split into words but not run by a shell."""
+"""Validates and reports the application's commands, which are split into words but not run by a shell."""
 
 from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 from pathlib import PurePath
 from typing import Any
@@ -15,8 +15,20 @@ from ...module_utils.host.text import printable
 OUTPUT_LINES = 40
 QUOTED = re.compile(r"""\\.|"(?:\\.|[^"\\])*"|'[^']*'""", re.DOTALL)
 #: An operator at the start of a word, or a semicolon at its end. Within a word, as in a URL or `celery>=5`, it is meant literally.
-OPERATOR = re.compile(r"(?<!\S)(?:\d?[<>|&]+|\$\(|`)|&&|;(?!\S)")
-VARIABLE = re.compile(r"\$\{?([A-Za-z_]\w*)")
+OPERATOR = re.compile(r"(?<!\S)\d?[<>|&]+|&&|;(?!\S)")
+SUBSTITUTION = re.compile(r"(?<!\\)(?:\$\(|`)")
+HOME_DIRECTORY = re.compile(r"(?<!\S)~(?=[\w-]*/|\s|$)")
+WILDCARD = re.compile(r"[*?]|\[(?=\w-\w\]|\d+\])|\{(?=[^{}]*,[^{}]*\})")
+#: An option, an assignment or a URL. A shell would find no file for it, and would pass it on unchanged.
+NO_PATH = re.compile(r"-.*|.*(=|://).*")
+FILE_PATTERN = re.compile(r"[^.]*\*[^.]*\.\w+")
+#: Options whose program expands the pattern itself.
+PATTERN_OPTION = re.compile(r"-i|-i?(name|path|wholename|regex)|--[\w-]*(clude|ignore|pattern|glob|match|filter)[\w-]*")
+#: Programs whose arguments are paths, even without a slash.
+FILE_PROGRAMS = {"cat", "chmod", "chown", "cp", "gzip", "ln", "ls", "mkdir", "mv", "rm", "rmdir", "tar", "touch"}
+#: The variables that every command has, apart from the application's.
+SYSTEM_VARIABLES = {"CREDENTIALS_DIRECTORY", "HOME", "PATH", "PWD", "TMPDIR", "USER"}
+VARIABLE = re.compile(r"(?<!\\)\$\{?([A-Za-z_]\w*)")
 #: The semicolon that ends `find -exec` is an argument of find.
 FIND_TERMINATOR = re.compile(r"(\s-exec(?:dir)?\s[^;]*\s);")
 SHELLS = {"sh", "bash", "dash", "zsh"}
@@ -42,26 +54,40 @@ def _scripts(command: str) -> list[str]:
     words = _words(command)
     has_shell = any(PurePath(word).name in SHELLS for word in words)
     arguments = [argument for option, argument in pairwise(words) if re.fullmatch(r"-[a-z]*c", option)]
-    return [argument for argument in arguments if has_shell or not VARIABLE.match(argument)]
+    return [argument for argument in arguments if has_shell or not argument.startswith("$")]
+
+
+def _path_wildcards(unquoted: str) -> Iterator[str]:
+    """Yield the wildcards in paths. Any other is meant literally, as in `--forwarded-allow-ips *` or `orders.tasks.*`."""
+    words = unquoted.split()
+    for previous, word in pairwise(words):
+        if NO_PATH.fullmatch(word):
+            continue
+        is_file = "/" in word or (FILE_PATTERN.fullmatch(word) and not previous.startswith("-"))
+        is_pattern = PATTERN_OPTION.fullmatch(previous)
+        if (PurePath(words[0]).name in FILE_PROGRAMS or is_file) and not is_pattern:
+            yield from WILDCARD.findall(word)
 
 
 def shell_syntax(commands: Iterable[str], variables: Iterable[str]) -> list[str]:
-    """Return the operators and the variables that only a shell would interpret. Quoted and escaped text is meant literally.
+    """Return the operators, variables and wildcards that only a shell would interpret. Text in single quotes or escaped is literal.
 
-    Within double quotes, only the application's `variables` count: other names may belong to the language of the argument.
+    Within double quotes, only the application's `variables` and the system's count: other names may belong to the argument's language.
     """
-    known = set(variables)
+    known = {*variables, *SYSTEM_VARIABLES}
     found = []
     for command in map(str, commands):
         unquoted = QUOTED.sub("_", command)
+        scripts = " ".join(_scripts(command))
+        double_quoted = " ".join(text for text in QUOTED.findall(command) if text.startswith('"'))
         found += OPERATOR.findall(FIND_TERMINATOR.sub(r"\1", unquoted))
-        interpreted = VARIABLE.findall(" ".join(_scripts(command)))
-        names = VARIABLE.findall(unquoted)
-        for text in QUOTED.findall(command):
-            if text.startswith('"'):
-                names += [name for name in VARIABLE.findall(text) if name in known]
-        literal = [name for name in names if name not in interpreted]
-        found += [f"${name}" for name in literal if name in known or name.isupper()]
+        found += SUBSTITUTION.findall(unquoted)
+        found += [start for start in SUBSTITUTION.findall(double_quoted) if start not in scripts]
+        found += HOME_DIRECTORY.findall(unquoted)
+        found += _path_wildcards(unquoted)
+        names = [name for name in VARIABLE.findall(unquoted) if name in known or name.isupper()]
+        names += [name for name in VARIABLE.findall(double_quoted) if name in known]
+        found += [f"${name}" for name in names if name not in VARIABLE.findall(scripts)]
     return list(dict.fromkeys(found))
 
 

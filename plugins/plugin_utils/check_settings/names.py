@@ -14,23 +14,27 @@ from .variables import HostVariables
 
 #: Prefixes under which an unknown name is more likely a mistake than the team's own variable.
 OWN_PREFIXES = (PREFIX, "celery_app_", "celery_worker_", "celery_beat_", "celery_producer_", "celery_monitor_", "celery_flower_")
-#: Former settings, which would otherwise pass for the team's own variables or for misspellings of unrelated settings.
-REMOVED = (
-    "celery_app_allow_jit",
+#: Former settings that changed a deployment's behaviour, each with its replacement. To ignore one would silently undo that change.
+REMOVED = {
+    "celery_app_allow_jit": "celery_app_sandbox_allow: [jit] instead",
+    "prometheus_unacknowledged_after": "no such variable, because the alert CeleryLostTasksWait needs no threshold",
+}
+#: Former settings that had no effect, and would pass for the team's own variables or for misspellings of unrelated settings.
+OBSOLETE = (
     "celery_beat_group",
     "celery_worker_group",
     "lab_group",
     "prometheus_group",
-    "prometheus_unacknowledged_after",
     "rabbitmq_group",
     "redis_group",
     "redis_sentinel_group",
 )
+SWITCHED_OFF = ("false", "no", "off")
 ADVICE = "If this is your own variable, add it to check_settings_ignore"
 
 
 def check_unknown_names(variables: HostVariables, report: Report) -> None:
-    """Report a misspelled setting as a problem, and warn of a name that resembles a setting. Other names belong to the team's roles."""
+    """Report a misspelled or removed setting as a problem, and warn of a name that resembles a setting. Others belong to the team."""
     names = variables.inventory_names()
     known = all_options().keys() | {PREFIX + name for name in aliased(names)}
     for name in sorted(names - known):
@@ -42,7 +46,9 @@ def check_unknown_names(variables: HostVariables, report: Report) -> None:
                 intended = PREFIX + intended
             allowed = f"the variables in docs/reference/settings.md. Did you mean {intended}? {ADVICE}"
             report.add(name, "is not a Celery Platform variable", allowed)
-        elif name in REMOVED:
+        elif name in REMOVED and variables.source_text(name).lower() not in SWITCHED_OFF:
+            report.add(name, "was removed, and would have no effect", f"{REMOVED[name]}. {ADVICE}")
+        elif name in REMOVED or name in OBSOLETE:
             remedy = "It was removed: see the upgrade steps in CHANGELOG.md"
             report.warnings.append(f"{name} is not a Celery Platform variable, and has no effect. {remedy}. {ADVICE}.")
         elif name.startswith(OWN_PREFIXES):

@@ -50,7 +50,7 @@ celery_app_python: python3
 # Another source for the version in `celery_app_python`: either `mirror`, a URL, or `archive`, a file on the controller, with its `sha256`.
 celery_app_python_download: {}
 # Commands that run once for each release on every host, while its source is writable, such as `python manage.py collectstatic --noinput`.
-# Not available for containers.
+# For shell syntax, use `sh -c '...'`. Not available for containers.
 celery_app_build_commands: []
 # The installer of a release's dependencies. `auto` uses the controller's uv where it fits the host and would behave as pip does, and pip
 # elsewhere. An empty string selects pip. A path, such as `/usr/local/bin/uv`, selects a uv that is installed on the hosts.

@@ -72,7 +72,7 @@ argument_specs:
       celery_app_build_commands:
         description: >-
           Commands that run once for each release on every host, while its source is writable, such as
-          C(python manage.py collectstatic --noinput). Not available for containers.
+          C(python manage.py collectstatic --noinput). For shell syntax, use C(sh -c '...'). Not available for containers.
         type: list
         elements: str
         default: []

@@ -44,13 +44,13 @@ warnings:
     text: "{{ inventory_hostname }} is new, and is not monitored until a deploy includes the monitoring hosts."
 rules:
   - variable: celery_app_deploy_commands
-    found: __celery_app.deploy_shell_syntax
+    found: __celery_app.shell_syntax.deploy
     allowed: &without_shell >-
-      commands without shell syntax, because no shell runs them. Make each command an item of the list, or wrap it in a shell, as in
-      sh -c 'python manage.py migrate && echo "$HOME" > done'
-  - variable: celery_app_rollback_commands
-    found: __celery_app.rollback_shell_syntax
-    allowed: *without_shell
+      commands without shell syntax, because no shell runs them. Put text that is meant literally in single quotes. Otherwise wrap the
+      command in a shell, as in sh -c 'python manage.py migrate && echo "$HOME" > done'
+  - {variable: celery_app_rollback_commands, found: __celery_app.shell_syntax.rollback, allowed: *without_shell}
+  - {variable: celery_app_build_commands, found: __celery_app.shell_syntax.build, allowed: *without_shell}
+  - {variable: celery_app_companions, found: __celery_app.shell_syntax.companion, allowed: *without_shell}
   - variable: "{{ inventory_hostname }}"
     that: >-
       not __celery_app.keeps_release or check_settings_without_hosts | default(false) | bool

@@ -57,12 +57,11 @@ class Runtime(Section):
         return [*self.other_variables, *self.settings.mapping("celery_app_secret_environment")]
 
     @derived
-    def deploy_shell_syntax(self) -> list[str]:
-        return shell_syntax(self.settings.items("celery_app_deploy_commands"), self.all_variables)
-
-    @derived
-    def rollback_shell_syntax(self) -> list[str]:
-        return shell_syntax(self.settings.items("celery_app_rollback_commands"), self.all_variables)
+    def shell_syntax(self) -> dict[str, list[str]]:
+        """For each kind of command, the syntax in it that needs a shell."""
+        commands = {kind: self.settings.items(f"celery_app_{kind}_commands") for kind in ("build", "deploy", "rollback")}
+        commands["companion"] = [companion["command"] for companion in self.settings.items("celery_app_companions")]
+        return {kind: shell_syntax(lines, self.all_variables) for kind, lines in commands.items()}
 
     @derived
     def queue_names(self) -> list[Any]:
