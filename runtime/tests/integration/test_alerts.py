@@ -99,6 +99,18 @@ def test_a_worker_tells_what_goes_wrong(shop: Site, webhook: Webhook, redis_url:
         assert hidden not in told
 
 
+@pytest.mark.parametrize("encryption", ["on", pytest.param("migrate", marks=only_in_test_all)])
+def test_alert_has_only_the_type_of_an_error_with_encryption(shop: Site, webhook: Webhook, encryption: str) -> None:
+    shop.set(encryption=encryption)
+    shop.secret(encryption_keys="A" * 43 + "=")
+    with shop.worker("--pool=solo"):
+        shop.run("python", "-c", "import celery_platform; celery_platform.load('producer').send_task('pay', ('card-4111',))")
+        wait_for("the alert", lambda: "pay failed" in webhook.all())
+
+    assert "pay failed with ValueError: (queue default, host " in webhook.all()
+    assert "refused" not in webhook.all()
+
+
 @only_in_test_all
 def test_the_task_of_a_lost_process_is_named(shop: Site, webhook: Webhook) -> None:
     with shop.worker():

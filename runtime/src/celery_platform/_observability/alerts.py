@@ -47,8 +47,10 @@ SWITCH_MARKER = "WORKER_SWITCH_MARKER"
 class AlertHooks:
     """Observes a worker or beat, and queues alerts."""
 
-    def __init__(self, alerts: Webhook) -> None:
+    def __init__(self, alerts: Webhook, shows_errors: bool) -> None:
         self.alerts = alerts
+        #: Whether an alert may quote an error's text, which can contain the task's data.
+        self._shows_errors = shows_errors
         self.stopping = ""
         self._worker: WorkController | None = None
         self._is_replaced = False
@@ -97,9 +99,11 @@ class AlertHooks:
         if reason == outcomes.TIME_LIMIT and request.worker_pid:
             self.killed.add(request.worker_pid)
         task = task_fields(request.name, Context(request.request_dict))
-        first_line = self.alerts.mask(str(exception).partition("\n")[0])[:MAX_SUMMARY_LENGTH]
-        where = f"(queue {task['queue']}, host {socket.gethostname()}, attempt {task['attempt']})"
-        self.alerts.add(f"{request.name} failed with {type(exception).__name__}", f"{first_line} {where}", request.id)
+        detail = f"(queue {task['queue']}, host {socket.gethostname()}, attempt {task['attempt']})"
+        if self._shows_errors:
+            first_line = self.alerts.mask(str(exception).partition("\n")[0])[:MAX_SUMMARY_LENGTH]
+            detail = f"{first_line} {detail}"
+        self.alerts.add(f"{request.name} failed with {type(exception).__name__}", detail, request.id)
 
     def unknown_task(self, name: str, id: str, **_: object) -> None:
         """Alert on an unregistered task, which Celery discards."""
@@ -211,7 +215,7 @@ def install(app: Celery, settings: Settings) -> None:
     """Set up alerts for a worker or beat, if a webhook is configured."""
     if (url := settings.alert_webhook or settings.alert_email) is None:
         return
-    hooks = AlertHooks(Webhook(settings, url, masker(settings)))
+    hooks = AlertHooks(Webhook(settings, url, masker(settings)), shows_errors=settings.encryption == "off")
     patches.PROCESS_DOWN.require()
     hooks.failures()
     app.Beat.Service = _alerting_service(app.Beat.Service, hooks.alerts)
