@@ -95,8 +95,8 @@ groups:
   type: dict
 units:
   description: >-
-    The services that exist. Each has its name, its user ('' if the unit sets none), the directories in the unit's PYTHONPATH, and the
-    I(python_modules) that its interpreter is missing.
+    The services that exist. Each has its name, its user ('' if the unit sets none), the directories in the unit's PYTHONPATH, the
+    I(python_modules) that its interpreter is missing, and the versions of the others.
   returned: always
   type: list
 """

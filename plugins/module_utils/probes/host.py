@@ -29,6 +29,13 @@ CLIENT_PORTS = Path("/proc/sys/net/ipv4/ip_local_port_range")
 DHCP_CLIENTS = {68, 546}
 #: The ports of LLMNR and multicast DNS, at which systemd-resolved listens on Debian's cloud images.
 RESOLVER_PORTS = {5355, 5353}
+#: Prints `name==version` for each of the named modules that exists, without importing it.
+PRINT_VERSIONS = """
+import sys
+from importlib import metadata, util
+for name in filter(util.find_spec, sys.argv[1:]):
+    print(name + "==" + next((found.version for found in metadata.distributions(name=name)), ""))
+"""
 
 
 def wrong_name(name: str) -> str:
@@ -126,22 +133,29 @@ def service(name: str, shown: str) -> dict[str, Any] | None:
     return {"name": name, "user": user, "python_path": python_path, "python": python_of(found.get("ExecStart", ""))}
 
 
-def lacking(module: AnsibleModule, found: dict[str, Any], needed: list[str], folders: list[str]) -> list[str]:
-    """Return the modules that the Python of a service lacks; none if it lacks the first: the service then has another one."""
+def packages_of(module: AnsibleModule, found: dict[str, Any], needed: list[str], folders: list[str]) -> dict[str, Any]:
+    """Return the modules that a service's Python `lacks`, and the `versions` of the others ('' without metadata).
+
+    Both are empty if it lacks the first module, because the service then sends its tasks with another Python.
+    """
+    unknown: dict[str, Any] = {"lacks": [], "versions": {}}
     if not needed or not found["python"] or not found["user"]:
-        return []
+        return unknown
     # As its user, who may have written what this runs.
     user = "nobody" if found["user"] == "dynamic" else found["user"]
-    code = "import importlib.util as u, sys; print(*(name for name in sys.argv[1:] if not u.find_spec(name)))"
     status, output, _ = module.run_command(
-        ["runuser", "-u", user, "--", "timeout", "10", found["python"], "-c", code, *needed],
+        ["runuser", "-u", user, "--", "timeout", "10", found["python"], "-c", PRINT_VERSIONS, *needed],
         environ_update={"PYTHONPATH": ":".join([*found["python_path"], *folders])},
         cwd="/",
     )
     if status:
         module.warn(f"Cannot check the Python packages of {found['name']}: {found['python']!a} ended with exit status {status}.")
-    lost = output.split() if status == 0 else []
-    return [] if needed[0] in lost else lost
+        return unknown
+    printed = dict(re.findall(r"^(\w+)==([\w.+!-]{0,40})$", output, re.MULTILINE))
+    if needed[0] not in printed:
+        return unknown
+    versions = {name: printed[name] for name in needed if name in printed}
+    return {"lacks": [name for name in needed if name not in versions], "versions": versions}
 
 
 def python_version(module: AnsibleModule, python: str) -> str:
@@ -228,5 +242,5 @@ def probe(module: AnsibleModule) -> dict[str, Any]:
         "running": [unit for unit in asked["running"] if is_running(systemctl.run(module, *state, unit).output)],
         "groups": {group: members(group) for group in asked["groups"]},
         **plain_services(asked["plain_celery"]),
-        "units": [found | {"lacks": lacking(module, found, asked["python_modules"], asked["python_path"])} for found in services],
+        "units": [found | packages_of(module, found, asked["python_modules"], asked["python_path"]) for found in services],
     }

@@ -15,6 +15,8 @@ from .connections import Client
 from .inputs import unique
 from .section import Section, derived
 
+#: The oldest version of each package with which a producer can send tasks, and the first with which it cannot.
+PRODUCER_VERSIONS = {"celery": ("5.4", "5.8"), "kombu": ("5.3", "6")}
 #: The options of `celery` and `celery worker` (5.7.0) that the role sets, or that the delivery guarantees depend on.
 OWNED_WORKER_OPTIONS = (
     "app|autoscale|beat|broker|concurrency|config|detach|disable-prefetch|discard|events|exclude-queues|executable|gid"
@@ -130,6 +132,11 @@ class CeleryBeat(Section):
         return ["schedule", "max-interval"] if is_default else ["schedule"]
 
 
+def _release(version: str) -> tuple[int, ...]:
+    """Return a version's major and minor numbers, so that a prerelease counts as its series."""
+    return tuple(int(number) for number in re.findall(r"\d+", version)[:2])
+
+
 @dataclass(frozen=True)
 class CeleryProducer(Client):
     """The role celery_producer."""
@@ -200,6 +207,17 @@ class CeleryProducer(Client):
     def after(self) -> list[str]:
         """Producers that `celery_app_after` names would otherwise be ordered after each other."""
         return [unit for unit in self.settings.items("celery_app_after") if unit not in self.settings.items("celery_producer_units")]
+
+    @derived
+    def unsupported_packages(self) -> list[str]:
+        """The services' packages with which they could not send tasks, each with the versions that are required."""
+        found = []
+        for unit in self.model.probe.units:
+            for name, (oldest, limit) in PRODUCER_VERSIONS.items():
+                version = unit["versions"].get(name)
+                if version is not None and not _release(oldest) <= _release(version) < _release(limit):
+                    found.append(f"{unit['name']}: {name} {version or 'without metadata'} instead of {name}>={oldest},<{limit}")
+        return found
 
     @derived
     def lost_folders(self) -> list[str]:

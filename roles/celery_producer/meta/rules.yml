@@ -12,7 +12,7 @@ probes:
     arguments:
       # All others are refused below.
       units: "{{ celery_producer_units | select('match', '^[A-Za-z0-9:_.@-]+[.]service$') }}"
-      python_modules: "{{ ['celery', 'redis'] + (['cryptography'] if celery_app_encryption_keys else []) }}"
+      python_modules: "{{ ['celery', 'kombu', 'redis'] + (['cryptography'] if celery_app_encryption_keys else []) }}"
       python_path: "{{ celery_producer_python_path | select('match', '^/[^:]*$') }}"
   - name: producer_order
     module: unit_order
@@ -47,6 +47,9 @@ rules:
     allowed: >-
       services whose Python environment can publish tasks. Install these missing packages with the service's pip:
       {{ __probe.units | map(attribute='lacks') | flatten | unique | join(', ') }}
+  - variable: celery_producer_units
+    found: __celery_producer.unsupported_packages
+    allowed: services with supported versions. Install the required versions with the service's pip, and deploy again
   - variable: celery_producer_user
     that: celery_producer_user is match('^(?!(default|guest)$)[A-Za-z0-9_.-]+$')
     allowed: a name of letters, digits, _ . and -, other than default (Redis's administrator) and guest (RabbitMQ's default user)

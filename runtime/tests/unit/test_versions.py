@@ -23,19 +23,22 @@ def settings(url: str, **more: str) -> Settings:
 @pytest.mark.parametrize("installed", ["5.4.3", "5.7.9", "5.7.10rc1"])
 def test_patch_releases_of_kombu_get_the_atomic_transport(monkeypatch: pytest.MonkeyPatch, installed: str) -> None:
     monkeypatch.setattr(transport, "version", lambda _: installed)
+    transport.require_tested_kombu(settings("redis://h/0"))
     transport.install(Celery("shop", set_as_current=False), settings("redis://h/0"))
 
     assert transport.is_installed()
 
 
 @pytest.mark.parametrize("installed", ["5.3.7", "5.8.0a1", "5.70.0", "6.0.0"])
-def test_other_kombu_series_are_refused_unless_kombus_transport_is_selected(monkeypatch: pytest.MonkeyPatch, installed: str) -> None:
+def test_other_kombu_series_are_refused_only_for_consuming_atomically(monkeypatch: pytest.MonkeyPatch, installed: str) -> None:
     monkeypatch.setattr(transport, "version", lambda _: installed)
     with pytest.raises(BadSettings, match=f"supports kombu 5.4 to 5.7, but {installed} is installed"):
-        transport.install(Celery("shop", set_as_current=False), settings("redis://h/0"))
+        transport.require_tested_kombu(settings("redis://h/0"))
 
-    transport.install(Celery("shop", set_as_current=False), settings("redis://h/0", redis_transport="kombu"))
-    assert not transport.is_installed()
+    transport.require_tested_kombu(settings("redis://h/0", redis_transport="kombu"))
+    transport.require_tested_kombu(settings("amqp://h/shop"))
+    transport.install(Celery("shop", set_as_current=False), settings("redis://h/0"))
+    assert transport.is_installed()
 
 
 def test_kombu_without_an_overridden_method_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -11,6 +11,7 @@ from celery_platform._beat import service as beat_service
 from celery_platform._bootstrap import configuration, discovery, django_setup, duplicate_apps, importing, overrides, pools, startup
 from celery_platform._brokers import options, outages
 from celery_platform._brokers.redis import admission, batching
+from celery_platform._brokers.redis import transport as redis_transport
 from celery_platform._compat import backports
 from celery_platform._control import authorization, ping, reply_masking, revokes, scheduled_replies
 from celery_platform._execution import (
@@ -74,6 +75,7 @@ def install(app: Celery, settings: Settings) -> None:
     """Add all behaviour of a worker and of beat to a configured application."""
     # First, because it may restart the process so that gevent can patch it.
     pools.install(app)
+    redis_transport.require_tested_kombu(settings)
     startup.install_client(app, settings)
     install_services(app, settings)
 

@@ -12,8 +12,10 @@ import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
+import kombu
 from kombu.transport import redis
 from kombu.utils.json import dumps
+from redis import Redis
 
 from celery_platform._compat.extensions import Wrapper
 from celery_platform._core import patches
@@ -94,6 +96,23 @@ class _Channel(Wrapper):
         _publish_batch.add("lpush", self._q_for_pri(queue, priority), dumps(message))
 
 
+class _SentinelChannel(Wrapper):
+    """kombu 5.4's fixes for Sentinel. A process that only sends tasks may have kombu 5.3."""
+
+    Client: Any
+    keyprefix_fanout: str
+
+    def _get_pool(self, asynchronous: bool = False) -> Any:
+        # No worker listens to a fanout channel with `{db}` in its name.
+        self.keyprefix_fanout = self.keyprefix_fanout.format(db=self._connparams()["db"])
+        # With a key prefix, `Client` is a partial, but redis-py needs a class to create the pool.
+        prefixing_client, self.Client = self.Client, Redis
+        try:
+            return super()._get_pool(asynchronous)
+        finally:
+            self.Client = prefixing_client
+
+
 class _Transport(Wrapper):
     #: The event loop can still report a closed socket, which raises KeyError.
     connection_errors = (*redis.Transport.connection_errors, KeyError)
@@ -123,6 +142,8 @@ SentinelChannel: Any = redis.SentinelChannel
 Transport: Any = redis.Transport
 SentinelTransport: Any = redis.SentinelTransport
 
+if kombu.VERSION < (5, 4):
+    SentinelChannel = type(SentinelChannel.__name__, (_SentinelChannel, SentinelChannel), {})
 if patches.REDIS_KEY_PREFIX.is_needed:
     Channel, SentinelChannel = (type(kind.__name__, (_Channel, kind), {}) for kind in (Channel, SentinelChannel))
     Transport, SentinelTransport = (type(kind.__name__, (_Transport, kind), {}) for kind in (Transport, SentinelTransport))

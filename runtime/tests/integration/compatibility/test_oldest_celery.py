@@ -10,6 +10,8 @@ from pathlib import Path
 from packaging.requirements import Requirement
 
 from support import REPOSITORY
+from support.sentinels import MASTER, Servers
+from support.waiting import wait_for
 
 UV = Path(sys.executable).with_name("uv")
 TESTS = ("unit/test_configuration.py", "unit/test_setting_names.py", "integration/test_result_waits.py", "integration/test_results.py")
@@ -20,6 +22,15 @@ LEFT_OUT = (
     "test_a_task_does_not_fail_while_the_result_backend_is_away",
     "test_pool_process_stores_results_after_the_old_master_stops_answering",
 )
+SENDER = ("celery==5.4.0", "kombu==5.3.4")
+SEND = """
+import celery_platform, kombu
+assert kombu.__version__ == "5.3.4"
+app = celery_platform.load("producer")
+app.send_task("mail")
+app.send_task("mail", countdown=600)
+app.control.revoke("cancelled")
+"""
 
 
 def test_settings_and_waits_work_on_the_oldest_celery(tmp_path):
@@ -38,3 +49,21 @@ def test_settings_and_waits_work_on_the_oldest_celery(tmp_path):
     # The tests render the roles' broker users, which needs this environment's collections.
     environment = os.environ | {"ANSIBLE_COLLECTIONS_PATH": tools}
     subprocess.run([*command, *(f"runtime/tests/{name}" for name in TESTS)], cwd=REPOSITORY, env=environment, check=True, timeout=900)
+
+
+def test_sender_works_with_the_oldest_kombu_that_celery_allows(site, tmp_path):
+    web = tmp_path / "web"
+    subprocess.run([UV, "pip", "install", "--quiet", f"--python={sys.executable}", f"--target={web}", "--no-deps", *SENDER], check=True)
+    site.write("from celery import Celery\napp = Celery('shop')")
+    site.environment["PYTHONPATH"] = f"{web}:{site.environment.get('PYTHONPATH', '')}"
+    with Servers(tmp_path) as servers:
+        master = servers.client(port := servers.redis())
+        site.set(broker_url=f"sentinel://127.0.0.1:{servers.sentinel(port)}/0", sentinel_master=MASTER, key_prefix="shop:")
+        site.set(queues='["default"]', producer_commands='["revoke"]')
+        listener = master.pubsub(ignore_subscribe_messages=True)
+        listener.psubscribe("*pidbox*")
+
+        site.run("python", "-c", SEND)
+
+        assert (master.llen("shop:default"), master.zcard("shop:scheduled:default")) == (1, 1)
+        assert wait_for("the revoke", listener.get_message)["channel"].startswith(b"shop:/0.")

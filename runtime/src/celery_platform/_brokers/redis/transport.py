@@ -123,7 +123,14 @@ def is_installed() -> bool:
     return transports.TRANSPORT_ALIASES["redis"].startswith(__name__)
 
 
-def _require_supported_kombu() -> None:
+def require_tested_kombu(settings: Settings) -> None:
+    """Refuse a kombu series that a worker's atomic transport is not tested with. Raises BadSettings.
+
+    A process that only sends may have any kombu that its Celery allows. The transport writes its messages itself, whereas consuming
+    depends on kombu's event loop. A web server's packages are also upgraded without a deploy.
+    """
+    if not settings.uses_redis_broker or settings.redis_transport == "kombu":
+        return
     installed = version("kombu")
     series = ".".join(installed.split(".")[:2])
     if series not in SUPPORTED_KOMBU:
@@ -132,7 +139,6 @@ def _require_supported_kombu() -> None:
             f"The atomic Redis transport supports kombu {supported}, but {installed} is installed. "
             f"Pin kombu=={SUPPORTED_KOMBU[-1]}.* in the application's requirements, or upgrade Celery Platform."
         )
-    patching.require(KombuChannel, *OVERRIDDEN)
 
 
 def install(app: Celery, settings: Settings) -> None:
@@ -141,7 +147,6 @@ def install(app: Celery, settings: Settings) -> None:
     `broker_transport` is not enough: when kombu fails over to the next of several URLs, it selects the transport by the scheme again.
 
     Raises:
-        BadSettings: if the settings select the atomic transport, and it does not support the installed kombu series.
         UnsupportedVersion: if kombu lacks an overridden method.
     """
     if not settings.uses_redis_broker:
@@ -151,7 +156,7 @@ def install(app: Celery, settings: Settings) -> None:
         deadlines.enforce_in_kombu()
         app.steps["consumer"].add(ReleaseDue)
         return
-    _require_supported_kombu()
+    patching.require(KombuChannel, *OVERRIDDEN)
     for scheme, transport in ALIASES.items():
         transports.TRANSPORT_ALIASES[scheme] = f"{__name__}:{transport.__name__}"
         transports._transport_cache.pop(scheme, None)
