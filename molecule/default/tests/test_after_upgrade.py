@@ -12,3 +12,8 @@ def test_upgrade_keeps_results_and_queued_tasks(node, orders):
     assert orders.AsyncResult("finished-before-upgrade").get(60) == f"{released}: +1"
     assert orders.AsyncResult("queued-before-upgrade").get(60) == {"day": released, "total": 3}
     assert node.host.check_output("celery-exec celery-platform --version").split()[-1] == celery_platform.__version__
+
+
+def test_upgrade_records_the_machine_without_draining_it(node):
+    assert node.host.check_output("ls /var/lib/celery-platform-machine").split() == ["firmware-uuid", "instance-id"]
+    assert not node.host.file("/etc/celery/drained.prom").exists

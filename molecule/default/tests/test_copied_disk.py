@@ -10,7 +10,9 @@ pytestmark = pytest.mark.slow
 testinfra_hosts = ["ansible://celery_worker"]
 
 SERVICES = ["celery-orders-worker@default", "celery-orders-beat"]
-INSTANCE_ID = "/var/lib/cloud/data/instance-id"
+CHECK = "celery-platform-drain-copy.service"
+#: Stands for /sys/class in that unit, because a container has no firmware of its own.
+FIRMWARE = "/var/lib/lab-firmware"
 
 
 def states(node: Node) -> set[str]:
@@ -18,12 +20,16 @@ def states(node: Node) -> set[str]:
 
 
 def test_copy_is_drained_at_its_first_boot_only(node: Node) -> None:
-    node.write(INSTANCE_ID, "another-machine")
+    node.write(f"{FIRMWARE}/dmi/id/product_uuid", "original")
+    node.write(f"/etc/systemd/system/{CHECK}.d/lab.conf", f"[Service]\nBindReadOnlyPaths={FIRMWARE}:/sys/class\n")
+    node.host.check_output("rm /var/lib/celery-platform-machine/firmware-uuid && systemctl daemon-reload && systemctl start %s", CHECK)
+    node.write(f"{FIRMWARE}/dmi/id/product_uuid", "copy")
 
     node.reboot()
 
     assert states(node) == {"inactive"}
-    assert "its disk was copied" in " ".join(node.celery_stack("status").stdout.split())
+    status = node.celery_stack("status")
+    assert (status.returncode != 0, "HostDrainedItself" in status.stdout) == (True, True), status.stdout
     undrain = node.celery_stack("undrain", "quickstart")
     assert undrain.returncode == 0, undrain.stdout + undrain.stderr
     node.reboot()
