@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
-from ..formats import layout
+from ..formats import layout, revoke_rules
 from ..formats import recovery_rules as rules
 from ..formats.plain_layout import MALFORMED, queue_of_list, task_name
 from .client import Client, RedisError
@@ -125,7 +125,7 @@ class Merge:
         self.pauses: dict[str, list[str]] = {}
         #: The kind under which each missing task is added.
         self._fields: dict[Store, dict[int | bytes, str]] = {}
-        self._revokes: dict[bytes, set[str]] = {}
+        self._revokes: dict[bytes, dict[str, float]] = {}
         self._purged = {name: {id_.encode() for id_ in ids} for name, ids in selection.purged.items()}
         self._saved = stores(source)
         self._live_databases = list(databases(target))
@@ -168,7 +168,7 @@ class Merge:
                 self.skipped[rules.FINISHED] += 1
             else:
                 self._add(entry, rules.DEAD_LETTERS)
-        elif rules.is_revoked(_headers(store, entry.message), self._revokes_of(store)):
+        elif revoke_rules.is_revoked(_headers(store, entry.message), self._revokes_of(store)):
             self.skipped[rules.REVOKED] += 1
         elif self._state_since_backup(entry) in FINISHED:
             self.skipped[rules.FINISHED] += 1
@@ -188,14 +188,18 @@ class Merge:
         self._source("SELECT", entry.store.database)
         return float(self._source("ZSCORE", entry.store.index_key, entry.field) or 0) > time.time()
 
-    def _revokes_of(self, store: Store) -> set[str]:
-        """Return an application's revokes in the backup, in the target and in the history."""
+    def _revokes_of(self, store: Store) -> dict[str, float]:
+        """Return the Unix times of an application's revokes in the backup, in the target and in the history."""
         prefix = _prefix(store.key)
         if prefix not in self._revokes:
-            revokes = self._revokes[prefix] = set(map(json.dumps, self._selection.revoked.get(application_of(prefix), ())))
+            in_history = self._selection.revoked.get(application_of(prefix), ())
+            revokes = self._revokes[prefix] = dict.fromkeys(map(json.dumps, in_history), time.time())
             for client in (self._source, self._target):
                 client("SELECT", store.database)
-                revokes.update(member.decode(errors="replace") for member in client("ZRANGE", prefix + layout.REVOKES.encode(), 0, -1))
+                found = client("ZRANGE", prefix + layout.REVOKES.encode(), 0, -1, "WITHSCORES")
+                for member, score in zip(found[::2], found[1::2], strict=True):
+                    revoke = member.decode(errors="replace")
+                    revokes[revoke] = max(float(score) / revoke_rules.MICROSECONDS, revokes.get(revoke, 0))
         return self._revokes[prefix]
 
     def _state_since_backup(self, entry: Entry) -> object:

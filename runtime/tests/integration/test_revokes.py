@@ -1,19 +1,24 @@
-"""A revoke takes effect although no worker runs, or raises an error."""
+"""A revoke stops the work that existed when it was made, even if no worker runs, or raises an error."""
 
+import json
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 import pytest
 import redis
 
 from celery_platform._control import revoke_stores
-from celery_platform._core import layout
+from celery_platform._core import layout, revoke_rules
 from celery_platform._legacy import revokes as legacy
+from celery_platform.settings import load_settings
 from support.shop import use_broker
 from support.sites import cli, wait_for
 from support.targets import slow_cases
 
 SHOP = """
-from celery import Celery
+from celery import Celery, group
 
 app = Celery("shop")
 
@@ -21,8 +26,53 @@ app = Celery("shop")
 def note(name):
     with open("ran", "a") as file:
         print(name, file=file)
+
+@app.task(name="nothing")
+def nothing():
+    pass
+
+@app.task(name="replaced", bind=True)
+def replaced(self):
+    return self.replace(group(nothing.si(), nothing.si()))
+
+@app.task(name="retried", bind=True)
+def retried(self):
+    assert self.request.headers is None
+    if not self.request.retries:
+        raise self.retry(countdown=0)
+    note(f"retry of {self.request.properties['celery_platform_created']}")
+
+@app.task(name="sends")
+def sends():
+    note.si("sent by a body").set(task_id="child").delay()
 """
 REVOKE = "app.AsyncResult('revoked').revoke(); app.control.revoke_by_stamped_headers({'order': ['7']})"
+SEND = """
+def send(name):
+    app.send_task('note', (f'{name} ID',), task_id='revoked')
+    app.send_task('note', (f'{name} stamp',), stamped_headers=['order'], order='7')
+"""
+WORKFLOWS = """
+import time
+from celery import chord, group
+from shop import *
+
+def step(id):
+    return note.si(id).set(task_id=id)
+
+(nothing.si() | nothing.si() | step("chain")).delay()
+(replaced.si() | step("after-replacement")).delay()
+chord([nothing.si(), nothing.si()], step("chord")).delay()
+nothing.apply_async(link=step("link"))
+stamped = nothing.si() | note.si("stamped")
+stamped.tasks[1].stamp(order="7")
+stamped.delay()
+sends.delay()
+retried.delay()
+print(time.time())
+app.control.revoke(["chain", "after-replacement", "chord", "link", "child"])
+app.control.revoke_by_stamped_headers({"order": "7"})
+"""
 BROKERS = ["redis", "rabbitmq", *slow_cases("rabbitmq unrestricted")]
 
 
@@ -38,6 +88,22 @@ def run(shop, source, role="worker", **options):
     return shop.run("python", "-c", f"import celery_platform; app = celery_platform.load({role!r})\n{source}", **options)
 
 
+def ran(shop):
+    path = shop.folder / "ran"
+    return sorted(path.read_text().splitlines()) if path.exists() else []
+
+
+def outlast_clock_tolerance():
+    time.sleep(revoke_rules.CLOCK_TOLERANCE)
+
+
+def store_of(shop):
+    with pytest.MonkeyPatch.context() as patch:
+        for name, value in shop.environment.items():
+            patch.setenv(name, value)
+        return revoke_stores.revoke_store(shop.producer(), load_settings())
+
+
 def send_tasks(shop, **options):
     app = shop.producer()
     app.send_task("note", ("revoked",), queue="later", task_id="revoked", **options)
@@ -46,10 +112,9 @@ def send_tasks(shop, **options):
 
 
 def assert_only_the_wanted_task_runs(shop, *options):
-    ran = shop.folder / "ran"
     with shop.worker("--queues=later", "--concurrency=1", *options):
-        wait_for("the wanted task", lambda: ran.exists() and "wanted" in ran.read_text(), why=shop.log)
-    assert ran.read_text() == "wanted\n"
+        wait_for("the wanted task", lambda: "wanted" in ran(shop), why=shop.log)
+    assert ran(shop) == ["wanted"]
 
 
 @pytest.mark.promise("A task is revoked while no worker runs")
@@ -58,6 +123,97 @@ def test_revoke_without_a_worker_takes_effect(shop):
     send_tasks(shop)
     run(shop, REVOKE)
     assert_only_the_wanted_task_runs(shop)
+
+
+@pytest.mark.parametrize("shop", ["redis", "rabbitmq"], indirect=True)
+def test_work_that_is_sent_anew_runs_after_a_restart(shop):
+    run(shop, f"{SEND}send('old'); {REVOKE}")
+    outlast_clock_tolerance()
+    run(shop, f"{SEND}send('new')")
+    with shop.worker("--queues=default"):
+        wait_for("the new tasks", lambda: "new stamp" in ran(shop), why=shop.log)
+    assert ran(shop) == ["new ID", "new stamp"]
+
+
+def test_later_steps_of_existing_workflows_stay_revoked(shop, redis_url):
+    shop.set(result_backend=f"{redis_url}/1")
+    sent = float(run(shop, WORKFLOWS).stdout)
+    outlast_clock_tolerance()
+    with shop.worker("--queues=default"):
+        wait_for("all steps", lambda: shop.log().count("Discarding revoked task") + len(ran(shop)) == 7, why=shop.log)
+    retry, *others = ran(shop)
+    assert others == ["sent by a body"]
+    assert float(retry.removeprefix("retry of ")) <= sent + 0.001
+
+
+def test_missing_ids_are_ignored(shop):
+    send_tasks(shop)
+    run(shop, "app.control.revoke([None, 'revoked'])")
+    with shop.worker("--queues=default"):
+        # Plain Celery sends the None, which its own handler cannot log.
+        control = shop.producer().control
+        (reply,) = control.revoke(["other", None], reply=True, limit=1, timeout=60)
+    assert [list(answer) for answer in reply.values()] == [["ok"]]
+    assert list(store_of(shop).read()) == ['"revoked"', '"other"']
+
+
+@pytest.mark.parametrize("shop", ["redis"], indirect=True)
+def test_killed_worker_returns_its_revokes_to_a_broker_that_lost_them(shop, redis_url):
+    shop.environment["STATE_DIRECTORY"] = str(shop.folder)
+    with shop.worker("--queues=default", "--hostname=one@here", "--pool=solo") as worker:
+        run(shop, f"{REVOKE}; app.control.ping(limit=1, timeout=60)")
+        worker.kill()
+        worker.wait()
+    stored = store_of(shop).read()
+    redis.Redis.from_url(redis_url).flushall()
+    with (shop.folder / "revokes-one@here").open("ab") as file:
+        file.write(b'\n\xff\nnan "never"\n17.5 "cut o')
+    with shop.worker("--queues=default", "--hostname=one@here", "--pool=solo"):
+        assert len(stored) == 2
+        assert store_of(shop).read() == pytest.approx(stored, abs=revoke_rules.CLOCK_TOLERANCE)
+
+
+@pytest.mark.parametrize("shop", ["rabbitmq", *slow_cases("rabbitmq unrestricted")], indirect=True)
+def test_simultaneous_readers_take_turns(shop):
+    readers = 12
+    stores, start = [store_of(shop) for _ in range(readers)], threading.Barrier(readers)
+    for number in range(20):
+        stores[0].add({str(number): number + 0.5})
+
+    def read(store):
+        start.wait()
+        return store.read()
+
+    # A reader that shares the messages with another waits for the rest, until this limit.
+    with pytest.MonkeyPatch.context() as patch, ThreadPoolExecutor(readers) as threads:
+        patch.setattr("celery_platform._brokers.rabbitmq.browsing.DELIVERY_TIMEOUT", 2 * revoke_stores.READ_WAIT)
+        assert list(threads.map(read, stores)) == [{str(number): number + 0.5 for number in range(20)}] * readers
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
+def test_undated_revokes_of_an_earlier_release_apply_and_get_one_date(shop):
+    run(shop, f"{SEND}send('old')")
+    with shop.producer().producer_or_acquire() as producer:
+        producer.publish(
+            '"revoked"\n["order", "7"]', exchange=layout.REVOKE_EXCHANGE, routing_key=layout.REVOKES, content_type="text/plain"
+        )
+    dated = store_of(shop).read()
+    outlast_clock_tolerance()
+    run(shop, f"{SEND}send('new')")
+    with shop.worker("--queues=default"):
+        wait_for("the new tasks", lambda: "new stamp" in ran(shop), why=shop.log)
+    assert ran(shop) == ["new ID", "new stamp"]
+    assert store_of(shop).read() == dated
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("shop", ["redis"], indirect=True)
+def test_lookup_tells_a_revoked_task_from_one_that_is_sent_anew(shop):
+    run(shop, "app.send_task('note', task_id='old'); app.control.revoke(['old', 'new'])")
+    outlast_clock_tolerance()
+    run(shop, "app.send_task('note', task_id='new')")
+    assert [json.loads(cli(shop, "task", id, "--json").stdout)["state"] for id in ("old", "new")] == ["revoked", "queued"]
 
 
 @pytest.mark.slow
@@ -102,7 +258,7 @@ def test_revokes_in_the_file_of_an_earlier_release_reach_other_workers(shop):
     (shop.folder / "revoked-one@here").write_bytes(b'"revoked"\n\xff\n[1]\n17\n["order", "7"]\n"cut o')
     send_tasks(shop)
     with shop.worker("--queues=default", "--hostname=one@here"):
-        assert (shop.folder / "imported-revoked-one@here").exists()
+        assert set(store_of(shop).read()) == {'"revoked"', "17", '["order", "7"]'}
     assert_only_the_wanted_task_runs(shop, "--hostname=two@here")
 
 

@@ -9,7 +9,7 @@ from celery_platform._brokers.rabbitmq import transport as rabbitmq_transport
 from celery_platform._brokers.redis import failover
 from celery_platform._brokers.redis import transport as redis_transport
 from celery_platform._compat import backports, mailbox
-from celery_platform._control import revoke_sending
+from celery_platform._control import revoke_dating, revoke_sending
 from celery_platform._execution import coroutines
 from celery_platform._results import chords, database_chords, redis_backend, redis_chords, reuse
 from celery_platform._serialization import encryption, other_serializers
@@ -41,6 +41,7 @@ def install_client(app: Celery, settings: Settings) -> None:
     # The outermost layer of send_task, because it bypasses the others.
     other_brokers.install(app, settings)
     revoke_sending.install(app, settings)
+    revoke_dating.install_sender(app)
     other_serializers.install(app, settings)
     encryption.install(app, settings)
     chords.install(app, settings)

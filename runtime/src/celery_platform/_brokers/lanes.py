@@ -53,19 +53,20 @@ class Lane(NamedTuple):
 
 
 class Lifetime(NamedTuple):
-    """A task's ID, by which it can be revoked, and the Unix time at which it expires."""
+    """A task's ID and headers, by which it can be revoked, and the Unix time at which it expires."""
 
     id: str = ""
     expires: float = math.inf
+    headers: Mapping[str, Any] = {}
 
     @classmethod
     def of(cls, headers: Mapping[str, Any]) -> Lifetime:
         """Read a message's headers. An expiry without a time zone is left to Celery."""
         try:
             expires = datetime.fromisoformat(headers["expires"])
-            return cls(str(headers.get("id")), expires.timestamp() if expires.tzinfo else math.inf)
+            return cls(str(headers.get("id")), expires.timestamp() if expires.tzinfo else math.inf, headers)
         except MALFORMED_ERRORS:
-            return cls(str(headers.get("id")))
+            return cls(str(headers.get("id")), headers=headers)
 
 
 class Lanes(ABC):

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import functools
 import inspect
+import time
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
@@ -16,7 +17,7 @@ from kombu.exceptions import OperationalError
 from celery_platform._brokers import other_brokers
 from celery_platform._brokers.errors import BROKER_ERRORS, OutcomeUnknown
 from celery_platform._control.revoke_stores import REVOKE_COMMANDS, STORED, RevokeStore, revoke_store, revokes_in
-from celery_platform._control.validation import VALIDATORS
+from celery_platform._control.validation import VALIDATORS, without_missing_ids
 from celery_platform._core import patches
 from celery_platform.settings import Settings
 
@@ -37,7 +38,7 @@ class _Sender(NamedTuple):
         if not all(is_valid(arguments[name]) for name, is_valid in VALIDATORS[command].items() if name in arguments):
             return "its arguments are invalid"
         try:
-            self.store.add(revokes_in(command, arguments))
+            self.store.add(dict.fromkeys(revokes_in(command, arguments)))
         except BROKER_ERRORS as error:
             return f"{type(error).__name__}: {error}"
         return ""
@@ -60,13 +61,10 @@ def _storing_revokes(broadcast: Callable[..., Any]) -> Callable[..., Any]:
         given = call.arguments
         if other_brokers.is_foreign(control.app, given.get("connection")):
             return broadcast(*call.args, **call.kwargs)
-        arguments = dict(given.get("arguments") or {}, **given.get("extra_kwargs", {}))
-        if isinstance(arguments.get("task_id"), tuple):
-            # As it arrives at the workers.
-            arguments["task_id"] = list(arguments["task_id"])
+        arguments = without_missing_ids(dict(given.get("arguments") or {}, **given.get("extra_kwargs", {})))
         problem = sender.try_to_store(command, arguments)
         if not problem:
-            given["arguments"] = arguments | {STORED: True}
+            given["arguments"] = arguments | {STORED: time.time()}
             return broadcast(*call.args, **call.kwargs)
         wants_replies = given.get("reply")
         if not wants_replies:

@@ -1,14 +1,12 @@
-"""Keeps an application's latest revokes in its broker.
-
-A revoke is a line of JSON: a task ID, or a header and its stamp, such as `["order", "7"]`. The methods of a store raise BROKER_ERRORS.
-"""
+"""Keeps an application's latest revokes (_core/revoke_rules.py) in its broker. The methods of a store raise BROKER_ERRORS."""
 
 from __future__ import annotations
 
 import logging
-import random
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import chain
+from operator import itemgetter
 from typing import Any
 from uuid import UUID
 
@@ -17,6 +15,7 @@ from celery import Celery
 from kombu.entity import Exchange, Queue
 from kombu.exceptions import OperationalError
 from kombu.utils import json
+from kombu.utils.encoding import str_to_bytes
 from kombu.utils.functional import maybe_list
 from redis import Redis, exceptions
 
@@ -25,18 +24,19 @@ from celery_platform._brokers.connections import redis_client
 from celery_platform._brokers.errors import BROKER_ERRORS
 from celery_platform._brokers.publishing import pooled_producer
 from celery_platform._brokers.rabbitmq.alarms import no_wait
-from celery_platform._brokers.rabbitmq.browsing import QueueInUse, Snapshot
+from celery_platform._brokers.rabbitmq.browsing import Snapshot, Turn
 from celery_platform._brokers.redis.changes import Replicas
 from celery_platform._brokers.redis.lua import Script
 from celery_platform._core import layout
 from celery_platform._core.constants import RETRY_ONCE
-from celery_platform._core.messages import MALFORMED_ERRORS
+from celery_platform._core.messages import MALFORMED_ERRORS, is_number
+from celery_platform._core.revoke_rules import MICROSECONDS
 from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.revokes")
 
 REVOKE_COMMANDS = frozenset({"revoke", "revoke_by_stamped_headers", "terminate"})
-#: The argument with which the sender of a command says that it has stored the revokes.
+#: The argument with which the sender of a command says when it stored the revokes.
 STORED = "celery_platform_stored"
 #: Maximum characters of a revoke. A task ID has at most 255, the limit of the AMQP property correlation_id.
 MAX_LENGTH = 512
@@ -48,7 +48,16 @@ TIMEOUT = 3
 MERGE_ABOVE = 200
 #: The heartbeat of a RabbitMQ reader, in seconds. A frozen reader hides the messages from others until its connection is closed.
 READER_HEARTBEAT = 15
+#: Seconds to wait for other readers of RabbitMQ. It outlasts a frozen reader.
+READ_WAIT = 60
+#: The header of a RabbitMQ message with the time of each line. Version 0.10.0 reads the same lines, and writes no times.
+TIMES_HEADER = "celery_platform_times"
 REVOKE = Script("revoke")
+
+#: The Unix time of each revoke.
+Revokes = dict[str, float]
+#: The same, with None for a revoke that is made now.
+Additions = Mapping[str, float | None]
 
 
 def stamp_pairs(headers: Any) -> list[Any]:
@@ -67,10 +76,15 @@ def revokes_in(command: str, arguments: Mapping[str, Any]) -> list[str]:
         entries = stamp_pairs(arguments.get("headers") or {})
     else:
         entries = maybe_list(arguments.get("task_id")) or []
-    revokes = [json.dumps(entry) for entry in entries]
+    revokes = [encode(entry) for entry in entries]
     if any(len(revoke) > MAX_LENGTH for revoke in revokes):
         raise OperationalError(f"a task ID or a stamp has more than {MAX_LENGTH} characters")
     return revokes
+
+
+def encode(entry: object) -> str:
+    """Return the revoke for a task ID or a `[header, stamp]` pair."""
+    return str(json.dumps(entry, sort_keys=True))
 
 
 def decode(revoke: str) -> Any:
@@ -83,13 +97,31 @@ def decode(revoke: str) -> Any:
     return entry if is_pair or isinstance(entry, str | int | UUID) else None
 
 
+def latest(dated: Iterable[tuple[str, float]]) -> Revokes:
+    """Return the newest MAX_REVOKES valid revokes, oldest first. A repeated revoke has its latest time."""
+    revokes: Revokes = {}
+    for revoke, when in sorted(dated, key=itemgetter(1))[::-1]:
+        if len(revokes) == layout.MAX_REVOKES:
+            break
+        if revoke not in revokes and is_number(when) and (entry := decode(revoke)) is not None:
+            # Earlier releases did not sort the keys of a stamp that is a mapping.
+            revokes.setdefault(encode(entry) if "{" in revoke else revoke, when)
+    return dict(reversed(revokes.items()))
+
+
+def newer(revokes: Revokes, others: Revokes, margin: float = 0) -> Revokes:
+    """Return the revokes that `others` lacks, or has with a time that is more than `margin` seconds earlier."""
+    return {revoke: when for revoke, when in revokes.items() if revoke not in others or when > others[revoke] + margin}
+
+
 def is_missing(error: Exception) -> bool:
     """Return whether an error means that the broker has no store for this user. RabbitMQ also answers 404 for a queue that is down."""
     return isinstance(error, AccessRefused | exceptions.NoPermissionError) or (isinstance(error, NotFound) and "no queue" in str(error))
 
 
-def _batches(revokes: Sequence[str]) -> Iterator[Sequence[str]]:
-    return (revokes[start : start + BATCH] for start in range(0, len(revokes), BATCH))
+def _batches(revokes: Additions) -> Iterator[Additions]:
+    items = list(revokes.items())
+    return (dict(items[start : start + BATCH]) for start in range(0, len(items), BATCH))
 
 
 class RedisRevokes:
@@ -101,7 +133,7 @@ class RedisRevokes:
         self._last_score = 0.0
         self.client = redis_client(settings, settings.broker_url, settings.broker_password, self._replicas.timeout + TIMEOUT)
 
-    def add(self, revokes: Sequence[str]) -> None:
+    def add(self, revokes: Additions) -> None:
         """Store revokes, and wait until they would survive a failover."""
         try:
             self._add(revokes)
@@ -110,28 +142,29 @@ class RedisRevokes:
             self.client.connection_pool.disconnect(inuse_connections=False)
             self._add(revokes)
 
-    def _add(self, revokes: Sequence[str]) -> None:
+    def _add(self, revokes: Additions) -> None:
         # WAIT covers only the writes of its own connection.
         client = Redis(connection_pool=self.client.connection_pool, single_connection_client=True)
         with client:
             for batch in _batches(revokes):
-                REVOKE.run(client, [self._key], layout.MAX_REVOKES, *batch)
+                pairs = ((revoke, "" if when is None else round(when * MICROSECONDS)) for revoke, when in batch.items())
+                REVOKE.run(client, [self._key], layout.MAX_REVOKES, *chain.from_iterable(pairs))
             if problem := self._replicas.problem(client):
                 raise OperationalError(problem)
 
-    def read(self, wait: float = 0) -> list[str]:
-        """Return all revokes, oldest first. Readers of Redis never have to `wait` for each other."""
+    def read(self, wait: float = 0, keep_alive: Callable[[], object] | None = None) -> Revokes:
+        """Return all revokes. Readers of Redis never have to `wait` for each other."""
         self._last_score = 0
         self.client.connection_pool.disconnect(inuse_connections=False)
         return self.read_new()
 
-    def read_new(self) -> list[str]:
+    def read_new(self) -> Revokes:
         """Return the revokes that were added since the last reading."""
         options: dict[str, Any] = {"byscore": True, "withscores": True}
         found: Any = self.client.zrange(self._key, f"({self._last_score:.0f}", "+inf", **options)
         if found:
             self._last_score = found[-1][1]
-        return [member.decode(errors="replace") for member, _ in found]
+        return latest((member.decode(errors="replace"), score / MICROSECONDS) for member, score in found)
 
 
 class RabbitRevokes:
@@ -143,7 +176,7 @@ class RabbitRevokes:
         self._app = app
         self._declare = [self.queue] if settings.declare_queues else []
 
-    def add(self, revokes: Sequence[str]) -> None:
+    def add(self, revokes: Additions) -> None:
         """Store revokes, and wait for RabbitMQ's confirmation. An alarm raises Blocked."""
         options = {
             "exchange": self.queue.exchange,
@@ -158,34 +191,27 @@ class RabbitRevokes:
             "confirm_timeout": TIMEOUT,
         }
         for batch in _batches(revokes):
+            times = [time.time() if when is None else when for when in batch.values()]
             with writes.Write(), no_wait(), pooled_producer(self._app) as producer:
-                producer.publish("\n".join(batch), **options)
+                producer.publish("\n".join(batch), headers={TIMES_HEADER: times}, **options)
 
-    def read(self, wait: float = 0) -> list[str]:
-        """Return all revokes, oldest first. Wait up to `wait` seconds for other readers."""
+    def read(self, wait: float = READ_WAIT, keep_alive: Callable[[], object] | None = None) -> Revokes:
+        """Return all revokes. Wait up to `wait` seconds for other readers, and call `keep_alive` meanwhile."""
+        messages: list[Any] = []
+
+        def take() -> Snapshot:
+            messages.clear()
+            return Snapshot(self.queue(connection.channel()), messages.append)
+
         with self._app.connection_for_write(heartbeat=READER_HEARTBEAT) as connection:
-            connection.ensure_connection(**RETRY_ONCE | {"max_retries": max(1, len(connection.alt))})
-            snapshot, messages = self._snapshot(connection, time.monotonic() + wait)
-            lines = (line for message in messages for line in bytes(message.body or b"").decode(errors="replace").splitlines())
-            # Of repeated revokes, the last decides when it is dropped.
-            revokes = list(dict.fromkeys(reversed(list(lines))))[: layout.MAX_REVOKES][::-1]
-            if len(messages) > MERGE_ABOVE:
-                self._merge(snapshot, messages, revokes)
-        return revokes
+            snapshot = Turn(connection, layout.REVOKES).take(take, wait, keep_alive)
+            # A merge also records the time at which undated revokes were first read.
+            if len(messages) > MERGE_ABOVE or not all(TIMES_HEADER in message.headers for message in messages):
+                return self._merge(snapshot, messages)
+        return _revokes_of(messages)
 
-    def _snapshot(self, connection: Any, deadline: float) -> tuple[Snapshot, list[Any]]:
-        while True:
-            channel = connection.channel()
-            messages: list[Any] = []
-            try:
-                return Snapshot(self.queue(channel), messages.append), messages
-            except QueueInUse:
-                if time.monotonic() > deadline:
-                    raise
-            channel.close()
-            time.sleep(random.uniform(0.02, 0.3))  # noqa: S311
-
-    def _merge(self, snapshot: Snapshot, messages: list[Any], revokes: Sequence[str]) -> None:
+    def _merge(self, snapshot: Snapshot, messages: list[Any]) -> Revokes:
+        revokes = _revokes_of(messages)
         try:
             self.add(revokes)
             for message in messages:
@@ -193,6 +219,18 @@ class RabbitRevokes:
             snapshot.confirm_removals()
         except BROKER_ERRORS as error:
             logger.info("Cannot merge the messages of %s. The next reader will try again: %s", layout.REVOKES, error)
+        return revokes
+
+
+def _revokes_of(messages: list[Any]) -> Revokes:
+    dated: list[tuple[str, float]] = []
+    for message in messages:
+        lines = bytes(str_to_bytes(message.body or b"")).decode(errors="replace").splitlines()
+        times = message.headers.get(TIMES_HEADER)
+        if not (isinstance(times, list) and len(times) == len(lines) and all(map(is_number, times))):
+            times = [time.time()] * len(lines)
+        dated += zip(lines, times, strict=True)
+    return latest(dated)
 
 
 RevokeStore = RedisRevokes | RabbitRevokes
@@ -203,3 +241,14 @@ def revoke_store(app: Celery, settings: Settings) -> RevokeStore | None:
     if settings.uses_redis_broker:
         return RedisRevokes(settings)
     return RabbitRevokes(app, settings) if settings.uses_rabbitmq else None
+
+
+def stored_revokes(app: Celery, settings: Settings) -> Revokes:
+    """Return an application's stored revokes, or none if its broker has no store for this user. Raises BROKER_ERRORS."""
+    store = revoke_store(app, settings)
+    try:
+        return store.read() if store else {}
+    except BROKER_ERRORS as error:
+        if is_missing(error):
+            return {}
+        raise

@@ -1,90 +1,140 @@
-"""Gives a worker the revokes that are stored in the broker (revoke_stores.py).
+"""Gives a worker the revokes that are stored in the broker (revoke_stores.py) and on its disk (revoke_file.py).
 
 A sender stores a revoke and then broadcasts it, and a worker opens its mailbox and then reads the store. So each revoke arrives in at
 least one way, and a task costs no lookup. This replaces Celery's exchange between starting workers (mingle).
+
+A broadcast goes into Celery's own state, where it stops every matching task until the worker restarts. A stored revoke stops only the
+work that existed when it was made (_core/revoke_rules.py).
 """
 
 from __future__ import annotations
 
+import heapq
 import logging
 import math
 import os
 import time
-from collections.abc import Iterable
+from collections.abc import Mapping
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from celery import Celery, bootsteps, signals
 from celery.worker import state
 from celery.worker.control import control_command
+from celery.worker.request import Request
 
 from celery_platform._brokers.errors import BROKER_ERRORS
 from celery_platform._compat import extensions
-from celery_platform._control import revoke_stores
-from celery_platform._control.revoke_stores import REVOKE_COMMANDS, STORED, RedisRevokes, RevokeStore, decode, revokes_in, stamp_pairs
-from celery_platform._core import layout
+from celery_platform._control import revoke_dating, revoke_stores
+from celery_platform._control.revoke_file import RevokeFile
+from celery_platform._control.revoke_stores import READ_WAIT, REVOKE_COMMANDS, STORED, RedisRevokes, Revokes, RevokeStore, decode, encode
+from celery_platform._control.validation import without_missing_ids
+from celery_platform._core import layout, revoke_rules
+from celery_platform._core.messages import is_number
+from celery_platform._core.sd_notify import notify
 from celery_platform._legacy import revokes as legacy
 from celery_platform.settings import Settings
 
 if TYPE_CHECKING:
     from celery.worker.consumer import Consumer
-    from celery.worker.request import Request
     from kombu.asynchronous.timer import Entry
 
 logger = logging.getLogger("celery_platform.revokes")
 
 #: The control command that makes workers read the store again.
 LOAD_COMMAND = "load_revokes"
-#: Seconds that a worker waits for other readers of the store, and after which it repeats a failed reading.
-READ_WAIT, RETRY_INTERVAL = 20, 5
+#: Seconds after which a worker repeats a failed reading.
+RETRY_INTERVAL = 5
 #: The most seconds between a busy worker's checks of Redis, which drops broadcasts until a subscription is complete.
 POLL_INTERVAL = 1
 
+#: The revokes that the worker of this process knows.
+_known: Revokes = {}
 
-class _Revokes:
-    """Copies the stored revokes into Celery's state."""
+
+def is_revoked(headers: Mapping[str, Any]) -> bool:
+    """Return whether a stored revoke stops the task with these message headers."""
+    return bool(_known) and revoke_rules.is_revoked(headers, _known, encode)
+
+
+def _process_start() -> float:
+    """Return the Unix time at which this process started. Importing the application can take long."""
+    try:
+        # The field `starttime` of proc_pid_stat(5).
+        ticks = int(Path("/proc/self/stat").read_bytes().rpartition(b")")[2].split()[19])
+    except OSError:
+        return time.time()
+    return time.time() - time.clock_gettime(time.CLOCK_BOOTTIME) + ticks / os.sysconf("SC_CLK_TCK")
+
+
+def _keep_alive(consumer: Consumer) -> None:
+    """Do the duties of the event loop while the worker waits for other readers of RabbitMQ."""
+    notify("WATCHDOG=1")
+    # The event loop handles a lost connection.
+    with suppress(*BROKER_ERRORS):
+        if consumer.connection.connected:
+            consumer.connection.connection.send_heartbeat()
+
+
+class _Copies:
+    """Keeps the revokes in the broker, in memory and on disk in agreement."""
 
     def __init__(self, store: RevokeStore, prefix: str) -> None:
         self.store, self._prefix = store, prefix
-        self._stamps: set[str] = set()
+        self._file: RevokeFile | None = None
         self._digests: set[bytes] = set()
+        self._started = _process_start()
         self._polled = -math.inf
 
-    def load(self, wait: float) -> list[str]:
-        """Apply and return all stored revokes. Raises BROKER_ERRORS."""
-        revokes = self.store.read(wait)
-        self.apply(revokes)
+    def open_file(self, hostname: str) -> None:
+        """Read the worker's file, unless it is open, or the worker has no state directory (systemd.exec(5))."""
+        directory = os.environ.get("STATE_DIRECTORY", "").partition(":")[0]
+        if directory and not self._file:
+            file = RevokeFile(directory, hostname)
+            self.learn(file.read())
+            self._file = file
+
+    def learn(self, revokes: Revokes) -> None:
+        """Apply revokes, and save those that are new to this worker."""
+        new = revoke_stores.newer(revokes, _known)
+        if not new:
+            return
+        for revoke, when in new.items():
+            if when >= self._started and not isinstance(entry := decode(revoke), list):
+                # As if the worker had not missed the broadcast.
+                state.revoked.add(entry)
+        _known.update(new)
+        for oldest in heapq.nsmallest(len(_known) - layout.MAX_REVOKES, _known, key=_known.__getitem__):
+            del _known[oldest]
+        if self._file:
+            self._file.add(new, _known)
+
+    def load(self, consumer: Consumer, wait: float) -> Revokes:
+        """Apply and return the stored revokes. Raises BROKER_ERRORS."""
+        stored = self.store.read(wait, partial(_keep_alive, consumer))
+        self.learn(stored)
         if isinstance(self.store, RedisRevokes):
             self._digests = legacy.scheduled_digests(self.store.client, self._prefix)
-        return revokes
-
-    def apply(self, revokes: Iterable[str]) -> None:
-        """Make the worker discard the tasks that these revokes name."""
-        for revoke in revokes:
-            entry = decode(revoke)
-            if isinstance(entry, list):
-                if revoke not in self._stamps:
-                    self._stamps.add(revoke)
-                    state.revoked_stamps.setdefault(entry[0], []).append(entry[1])
-            elif entry is not None:
-                state.revoked.add(entry)
+        return stored
 
     def poll(self, request: Request) -> None:
-        """Read the latest revokes from Redis when a task is received. Celery checks its state again before it runs the task."""
+        """Read the latest revokes from Redis when a task is received. Celery checks the request again before it runs the task."""
         if self._digests:
-            stamps = request.stamps or {}
-            pairs = stamp_pairs({header: stamps[header] for header in request.stamped_headers or () if header in stamps})
-            if not self._digests.isdisjoint(map(legacy.digest, (request.id, *pairs))):
+            entries = request.id, *revoke_rules.stamps_of(request.request_dict)
+            if not self._digests.isdisjoint(map(legacy.digest, entries)):
                 state.revoked.add(request.id)
         if isinstance(self.store, RedisRevokes) and time.monotonic() - self._polled >= POLL_INTERVAL:
             try:
-                self.apply(self.store.read_new())
+                self.learn(self.store.read_new())
             except BROKER_ERRORS as error:
                 logger.warning("Cannot read the latest revokes: %s: %s", type(error).__name__, error)
             self._polled = time.monotonic()
 
 
 class _Loader(bootsteps.StartStopStep):
-    """Reads the store on each connection, before the worker consumes tasks."""
+    """On each connection, before the worker consumes tasks, reads the store and adds the revokes that the broker has lost."""
 
     requires = ("celery.worker.consumer.control:Control",)
     timer: Entry | None = None
@@ -104,33 +154,41 @@ class _Loader(bootsteps.StartStopStep):
     shutdown = stop
 
     def _load(self, consumer: Consumer, wait: float) -> None:
-        file = legacy.RevokeFile(consumer.hostname)
-        saved = [revoke for revoke in file.read() if decode(revoke) is not None]
-        consumer.revokes.apply(saved)
         try:
-            stored = set(consumer.revokes.load(wait))
-            if missing := [revoke for revoke in saved if revoke not in stored]:
-                consumer.revokes.store.add(missing)
+            stored = consumer.revokes.load(consumer, wait)
+            if lost := revoke_stores.newer(_known, stored, revoke_rules.CLOCK_TOLERANCE):
+                consumer.revokes.store.add(lost)
                 consumer.app.control.broadcast(LOAD_COMMAND)
         except BROKER_ERRORS as error:
             logger.error("Cannot use the revokes in %s, so revoked tasks may run: %s: %s", layout.REVOKES, type(error).__name__, error)
             if not revoke_stores.is_missing(error):
                 self.timer = consumer.timer.call_after(RETRY_INTERVAL, self._load, (consumer, 0))
-        else:
-            file.mark_imported()
 
 
 class _Consumer(extensions.Wrapper):
-    revokes: _Revokes
+    revokes: _Copies
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options | {"without_mingle": True})
+        self.revokes.open_file(self.hostname)
+
+
+class _CheckedRequest(Request):
+    def revoked(self) -> bool:
+        if super().revoked():
+            return True
+        # Not through Celery's set of IDs, which would also stop a task that is sent anew with this ID.
+        if not is_revoked(self.message.headers | {"id": self.id}):
+            return False
+        logger.info("Discarding revoked task: %s[%s]", self.name, self.id)
+        self._announce_revoked("revoked", False, None, False)
+        return True
 
 
 @control_command(name=LOAD_COMMAND, visible=False)  # type: ignore[untyped-decorator]
 def load_revokes(worker: Any) -> dict[str, str]:
     """Read the revokes that were copied into the store. A broadcast of old revokes would overwrite the states of their tasks."""
-    return {"ok": f"{len(worker.consumer.revokes.load(READ_WAIT))} revokes loaded"}
+    return {"ok": f"{len(worker.consumer.revokes.load(worker.consumer, READ_WAIT))} revokes loaded"}
 
 
 def install(app: Celery, settings: Settings) -> None:
@@ -138,33 +196,35 @@ def install(app: Celery, settings: Settings) -> None:
     store = revoke_stores.revoke_store(app, settings)
     if store is None:
         return
-    revokes = _Revokes(store, settings.key_prefix)
+    copies = _Copies(store, settings.key_prefix)
     base: Any = app.control.mailbox.node_cls
 
     class RevokeNode(base):
         def handle(self, method: str, arguments: Any = None) -> Any:
             if method not in REVOKE_COMMANDS:
                 return super().handle(method, arguments)
-            arguments = dict(arguments or {})
-            is_stored = arguments.pop(STORED, False)
+            arguments = without_missing_ids(arguments or {})
+            stored = arguments.pop(STORED, None)
             reply = super().handle(method, arguments)
             try:
-                if not is_stored:
-                    revokes.store.add(revokes_in(method, arguments))
+                revokes = revoke_stores.revokes_in(method, arguments)
+                # A sender of 0.10.0 gives True instead of a time.
+                copies.learn(dict.fromkeys(revokes, stored if isinstance(stored, float) and is_number(stored) else time.time()))
+                if not stored:
+                    copies.store.add(dict.fromkeys(revokes))
             except BROKER_ERRORS as error:
-                logger.error("Cannot store a revoke, so it ends when this worker stops: %s: %s", type(error).__name__, error)
-                return {"error": f"revoked only until this worker stops: {error}"}
+                logger.error("Cannot store a revoke, so other workers may miss it: %s: %s", type(error).__name__, error)
+                return {"error": f"revoked only on this worker: {error}"}
             return reply
 
     def poll(sender: Consumer, request: Request, **_: object) -> None:
         if sender.app is app:
-            revokes.poll(request)
+            copies.poll(request)
 
     app.control.mailbox.node_cls = RevokeNode
-    extensions.add("consumer", type("Consumer", (_Consumer, extensions.Wrapper), {"revokes": revokes}), app)
+    extensions.add("consumer", type("Consumer", (_Consumer, extensions.Wrapper), {"revokes": copies}), app)
+    extensions.add("request", _CheckedRequest, app)
+    revoke_dating.install_worker(app)
     app.steps["consumer"].add(_Loader)
     if settings.uses_redis_broker:
         signals.task_received.connect(poll, weak=False)
-    if "CELERY_WORKER_REVOKE_EXPIRES" not in os.environ:
-        # Once Celery's set is full, it drops all revokes that are older than three hours. A countdown can be longer.
-        state.revoked.expires = 0

@@ -31,7 +31,16 @@ def is_task_id(value: object) -> bool:
 
 
 def _are_task_ids(value: object) -> bool:
-    return value is None or is_task_id(value) or (isinstance(value, list) and len(value) <= MAX_IDS and all(map(is_task_id, value)))
+    ids = value if isinstance(value, list) else [value]
+    return len(ids) <= MAX_IDS and all(id is None or is_task_id(id) for id in ids)
+
+
+def without_missing_ids(arguments: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a copy of a revoke's arguments without any None in its list of IDs, as a nullable column yields."""
+    ids = arguments.get("task_id")
+    if isinstance(ids, list | tuple):
+        return {**arguments, "task_id": [id for id in ids if id is not None]}
+    return dict(arguments)
 
 
 def _are_stamps(value: object) -> bool:

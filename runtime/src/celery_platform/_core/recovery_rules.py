@@ -4,7 +4,7 @@ The Ansible modules use this file through a link in plugins/module_utils/formats
 
 Each line is a JSON object whose first key, `saved`, has its kind. Every later release must read these kinds:
 
-- `revoke`, with the `revoke` as the broker stores it.
+- `revoke`, with the `revoke` as the broker stores it, and since 0.11.0 its `time`.
 - `dead_letters`, with the letter's `document`.
 - `scheduled`, `queued` and `set_aside`, with the `queue`, and in base64 the `properties` in the encoding of AMQP and the `body`.
 """
@@ -12,7 +12,7 @@ Each line is a JSON object whose first key, `saved`, has its kind. Every later r
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any
 
@@ -36,12 +36,3 @@ def due_time(headers: Mapping[str, Any]) -> float:
         return eta.replace(tzinfo=eta.tzinfo or UTC).timestamp()
     except (LookupError, TypeError, ValueError, OverflowError):
         return 0
-
-
-def is_revoked(headers: Mapping[str, Any], revokes: Collection[str]) -> bool:
-    """Return whether a task's ID or one of its stamps is revoked. `revokes` have the form in which the broker stores them."""
-    entries: list[Any] = [headers.get("id")]
-    stamps = headers.get("stamps")
-    for header, values in stamps.items() if isinstance(stamps, dict) else ():
-        entries += [[header, stamp] for stamp in (values if isinstance(values, list) else [values])]
-    return any(json.dumps(entry, default=str) in revokes for entry in entries)

@@ -22,6 +22,7 @@ from celery_platform._core import layout
 from celery_platform._core.constants import DEAD_LETTERS
 from celery_platform._core.messages import BROKER_HISTORY, MALFORMED_ERRORS, MAX_NUMBER, is_plain, storable
 from celery_platform._core.outcomes import CHORD_INCOMPLETE, EXPECTED, FAILED, REJECTED, RESULT_NOT_STORED, TIME_LIMIT, WORKER_LOST
+from celery_platform._core.revoke_rules import CREATED_HEADER
 
 if TYPE_CHECKING:
     from kombu.message import Message
@@ -105,7 +106,7 @@ class Original:
     @property
     def digest(self) -> str:
         """A hash that distinguishes messages with the same ID. It covers everything that a replay sends, and survives redelivery."""
-        headers = {name: value for name, value in self.fresh().headers.items() if name not in (SINCE_HEADER, "origin")}
+        headers = {name: value for name, value in self.fresh().headers.items() if name not in (SINCE_HEADER, CREATED_HEADER, "origin")}
         properties = {name: value for name, value in self.properties.items() if name not in ("expiration", "delivery_mode")}
         # JSON cannot represent every value that RabbitMQ can hold.
         sent = repr((self.queue, self.body, self.content_type, self.content_encoding, headers, properties))

@@ -19,11 +19,10 @@ import amqp
 from celery import Celery
 from kombu.transport import pyamqp
 
-from celery_platform._brokers.errors import BROKER_ERRORS
-from celery_platform._control.revoke_stores import is_missing, revoke_store
-from celery_platform._control.revokes import READ_WAIT
+from celery_platform._control.revoke_stores import Revokes, encode, newer, revoke_store, stored_revokes
 from celery_platform._control.scheduled_tasks import ScheduledTasks
 from celery_platform._core import recovery_rules as rules
+from celery_platform._core.revoke_rules import is_revoked
 from celery_platform._core.spool import SpooledSet
 from celery_platform._dead_letters.model import UNREADABLE_ERRORS, DeadLetter, Original, task_id_of
 from celery_platform._dead_letters.rabbitmq_store import RabbitStore, windowed
@@ -50,20 +49,10 @@ class Request:
     dry_run: bool = False
 
 
-def _stored_revokes(app: Celery, settings: Settings) -> list[str]:
-    revokes = revoke_store(app, settings)
-    try:
-        return revokes.read(READ_WAIT) if revokes else []
-    except BROKER_ERRORS as error:
-        if is_missing(error):
-            return []
-        raise
-
-
 def saved_lines(app: Celery, store: Store, settings: Settings) -> Iterator[str]:
     """Yield the lines for the revokes and the dead letters. Raises the errors of kombu and its drivers."""
-    for revoke in _stored_revokes(app, settings):
-        yield rules.line(rules.REVOKE, revoke=revoke)
+    for revoke, when in stored_revokes(app, settings).items():
+        yield rules.line(rules.REVOKE, revoke=revoke, time=when)
     documents = DocumentStore(app)
     for letter in store.each():
         yield rules.line(rules.DEAD_LETTERS, document=documents.write(letter))
@@ -88,8 +77,8 @@ class Restore:
         #: Numbers by kind, and by the reason for skipping.
         self.added: Counter[str] = Counter()
         self.skipped: Counter[str] = Counter()
-        self._revokes = {*_stored_revokes(app, settings), *map(json.dumps, request.revoked)}
-        self._new_revokes: list[str] = []
+        self._revokes = stored_revokes(app, settings) | dict.fromkeys(map(encode, request.revoked), time.time())
+        self._new_revokes: Revokes = {}
         self._purged = set(request.purged)
 
     def _waiting_ids(self) -> Iterator[str]:
@@ -121,9 +110,12 @@ class Restore:
     def _step(self, saved: dict[str, Any], set_aside: Callable[[Original], None]) -> tuple[str, Callable[[], object]] | None:
         """Return the kind under which an item is restored, and the function that writes it. None if it is skipped."""
         if saved["saved"] == rules.REVOKE:
-            if saved["revoke"] not in self._revokes and not self._request.only_dead_letters:
-                self._revokes.add(saved["revoke"])
-                self._new_revokes.append(saved["revoke"])
+            if not self._request.only_dead_letters:
+                # A backup of 0.10.0 has no times.
+                when = saved.get("time") or self._revokes.get(saved["revoke"]) or time.time()
+                new = newer({saved["revoke"]: when}, self._revokes)
+                self._revokes |= new
+                self._new_revokes |= new
             return None
         try:
             if saved["saved"] == rules.DEAD_LETTERS:
@@ -156,7 +148,7 @@ class Restore:
         if not self._tasks.add(original.id):
             self.skipped[rules.PRESENT] += 1
             return False
-        if rules.is_revoked(original.headers, self._revokes):
+        if is_revoked(original.headers, self._revokes, encode):
             self.skipped[rules.REVOKED] += 1
             return False
         return True

@@ -14,8 +14,8 @@ from kombu import serialization
 from celery_platform._brokers import writes
 from celery_platform._brokers.errors import BROKER_ERRORS, OutcomeUnknown
 from celery_platform._brokers.redis import changes, search
-from celery_platform._control.revoke_stores import is_missing, revoke_store
-from celery_platform._control.revokes import LOAD_COMMAND, READ_WAIT
+from celery_platform._control.revoke_stores import READ_WAIT, revoke_store, stored_revokes
+from celery_platform._control.revokes import LOAD_COMMAND
 from celery_platform._control.scheduled_tasks import ScheduledTask, ScheduledTasks
 from celery_platform._dead_letters.model import Original
 from celery_platform._operations import task_lookup
@@ -138,16 +138,8 @@ def copy_revokes(source: Celery, source_settings: Settings, app: Celery, setting
     Raises:
         OutcomeUnknown: if a worker does not confirm that.
     """
-    old, new = revoke_store(source, source_settings), revoke_store(app, settings)
-    if old is None or new is None:
-        return
-    try:
-        revokes = old.read(READ_WAIT)
-    except BROKER_ERRORS as error:
-        if is_missing(error):
-            return
-        raise
-    if not revokes:
+    new = revoke_store(app, settings)
+    if new is None or not (revokes := stored_revokes(source, source_settings)):
         return
     new.add(revokes)
     if workers := len(app.control.ping(timeout=REPLY_TIMEOUT)):

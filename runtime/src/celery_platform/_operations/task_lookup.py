@@ -10,18 +10,17 @@ from typing import Any
 from celery import Celery, states
 from celery.backends.base import DisabledBackend
 from kombu.exceptions import OperationalError
-from kombu.utils import json
 
 from celery_platform._brokers.errors import BROKER_ERRORS
 from celery_platform._brokers.redis import search
 from celery_platform._brokers.redis.message import SENT_AT
 from celery_platform._compat.queue_counts import verified_counts
-from celery_platform._control.revoke_stores import is_missing, revoke_store
-from celery_platform._control.revokes import READ_WAIT
+from celery_platform._control.revoke_stores import encode, stored_revokes
 from celery_platform._core.constants import RETRY_ONCE, SKIPPED
 from celery_platform._core.masking import masker
 from celery_platform._core.messages import MAX_NAME_LENGTH, is_number
 from celery_platform._core.outcomes import RESULT_NOT_STORED
+from celery_platform._core.revoke_rules import is_revoked
 from celery_platform._dead_letters.model import RUNS_HEADER
 from celery_platform._dead_letters.store import Store
 from celery_platform._operations.backlog import open_store
@@ -106,8 +105,9 @@ def look_up(app: Celery, settings: Settings, letters: Store, id: str) -> Fields:
         else:
             ended = result.get("result_state") in states.READY_STATES
             found = {"state": FINISHED if ended else UNKNOWN if settings.uses_redis_broker else UNDETERMINED}
+    headers = found.pop("headers", {}) | {"id": id}
     if found["state"] not in (RUNNING, FINISHED, DEAD, UNKNOWN, REVOKED) and not unread:
-        found |= read("the revokes", lambda: _revoke(app, settings, id))
+        found |= read("the revokes", lambda: _revoke(app, settings, headers))
     if unread:
         found["incomplete"] = f"Cannot read {'; '.join(unread)}"
     fields = {"id": id, "state": found["state"], "meaning": MEANINGS[found["state"]]} | result | found
@@ -137,18 +137,12 @@ def _in_redis(settings: Settings, id: str) -> Fields | None:
         "earlier_attempts": sum(earlier),
         "sent": _time(found.message.get(SENT_AT)),
         "due": _time(found.due),
+        "headers": found.fields,
     }
 
 
-def _revoke(app: Celery, settings: Settings, id: str) -> Fields | None:
-    store = revoke_store(app, settings)
-    try:
-        is_revoked = store is not None and json.dumps(id) in store.read(READ_WAIT)
-    except BROKER_ERRORS as error:
-        if not is_missing(error):
-            raise
-        return None
-    return {"state": REVOKED} if is_revoked else None
+def _revoke(app: Celery, settings: Settings, headers: Fields) -> Fields | None:
+    return {"state": REVOKED} if is_revoked(headers, stored_revokes(app, settings), encode) else None
 
 
 def _all_workers(app: Celery, settings: Settings) -> list[str] | None:

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 from celery.worker import state
 
 from celery_platform._brokers.lanes import Lane, Lanes, Lifetime, Position
+from celery_platform._control import revokes
 from celery_platform._resilience.capacity import Capacity, Permit, Refusal
 from celery_platform._resilience.gates import Gate
 from celery_platform._resilience.order import Candidate
@@ -20,7 +21,7 @@ BEHIND_OTHERS = Refusal("earlier tasks are held")
 
 def is_obsolete(task: Lifetime) -> bool:
     """Return whether Celery will discard a task, which therefore need not wait."""
-    return task.expires < time.time() or bool(task.id and task.id in state.revoked)
+    return task.expires < time.time() or bool(task.id and task.id in state.revoked) or revokes.is_revoked(task.headers)
 
 
 class Released(NamedTuple):

@@ -1,7 +1,7 @@
 """Reads all messages of a quorum queue, which AMQP only allows by consuming them.
 
 A delivered message is hidden from other readers until its channel closes. RabbitMQ counts a consumer, even a cancelled one, for as long as
-it holds a message, so readers can detect each other. This needs no lock.
+it holds a message, so a reader can detect others. Readers that start together would share the messages and all fail, so they take turns.
 
 Messages are consumed in batches. Each `basic_get` would wait for a disk write, and count as a consumer of its own.
 """
@@ -9,15 +9,20 @@ Messages are consumed in batches. Each `basic_get` would wait for a disk write, 
 from __future__ import annotations
 
 import math
+import random
 import time
 from collections.abc import Callable
-from typing import Any
+from typing import Any, TypeVar
 
-from amqp.exceptions import AccessRefused, NotFound
+from amqp.exceptions import AccessRefused, NotFound, PreconditionFailed, ResourceLocked
+from kombu import Connection
 from kombu.entity import Queue
 from kombu.exceptions import OperationalError
+from kombu.transport import pyamqp
 
 from celery_platform._compat.queue_counts import verified_counts
+from celery_platform._core import layout
+from celery_platform._core.constants import RETRY_ONCE
 from celery_platform.exceptions import PlatformError
 
 #: Seconds to wait until RabbitMQ has applied acknowledgements, and between two checks.
@@ -28,6 +33,11 @@ MAX_CONSUMERS = 30
 MIN_BATCH, MAX_BATCH = 100, 65535
 #: Seconds without a delivery after which a reader assumes that another client has taken its messages.
 DELIVERY_TIMEOUT = 5
+#: The range of seconds after which a waiting reader asks for its turn again.
+TURN_INTERVAL = (0.05, 0.5)
+IN_USE = "Another client is reading the queue {}. Try again when it has finished"
+
+Result = TypeVar("Result")
 
 
 class QueueInUse(OperationalError, PlatformError):
@@ -37,6 +47,60 @@ class QueueInUse(OperationalError, PlatformError):
 def is_absent(error: AccessRefused | NotFound) -> bool:
     """Return whether a broker that others run lacks an optional queue. RabbitMQ also answers 404 for a queue that is down."""
     return isinstance(error, AccessRefused) or "no queue" in str(error)
+
+
+class Turn:
+    """A connection's exclusive right to read a queue.
+
+    The lock is an exclusive queue, which RabbitMQ deletes with its connection. That needs no publish, so it works during an alarm. A stream
+    would need no lock, but not every managed broker has streams.
+    """
+
+    def __init__(self, connection: Connection, queue: str) -> None:
+        self._connection, self._queue = connection, queue
+        self._lock = layout.reader_lock(queue)
+        self._is_held = False
+
+    def take(self, read: Callable[[], Result], wait: float, keep_alive: Callable[[], object] | None = None) -> Result:
+        """Connect, wait for the turn, and return the result of `read`, which takes snapshots on new channels.
+
+        `read` is repeated if a client without the lock interferes, such as an earlier release. `keep_alive` is called while waiting.
+
+        Raises:
+            QueueInUse: if other clients keep the queue for `wait` seconds.
+        """
+        self._connection.ensure_connection(**RETRY_ONCE | {"max_retries": max(1, len(self._connection.alt))})
+        deadline = time.monotonic() + wait
+        own: Any = self._connection.default_channel
+        while True:
+            try:
+                self._acquire(own)
+                return read()
+            except QueueInUse:
+                if time.monotonic() > deadline:
+                    raise
+            for channel in list(own.connection.channels.values()):
+                if channel not in (own, own.connection):
+                    channel.close()
+            if keep_alive:
+                keep_alive()
+            time.sleep(random.uniform(*TURN_INTERVAL))  # noqa: S311
+
+    def _acquire(self, channel: Any) -> None:
+        try:
+            pyamqp.Channel.queue_declare(channel, self._lock, exclusive=True, arguments={"x-queue-type": "classic"})
+        except ResourceLocked as error:
+            raise QueueInUse(IN_USE.format(self._queue)) from error
+        except (AccessRefused, PreconditionFailed):
+            # The user may not declare the lock, or the vhost has reached its limit of queues. A snapshot still detects other readers.
+            return
+        self._is_held = True
+
+    def end(self) -> None:
+        """Let the next reader begin before the connection closes."""
+        if self._is_held:
+            self._is_held = False
+            self._connection.default_channel.queue_delete(self._lock)
 
 
 class Snapshot:
@@ -56,7 +120,7 @@ class Snapshot:
         self._size = min(max(MIN_BATCH, math.ceil(expected / MAX_CONSUMERS)), MAX_BATCH)
         self._batches = math.ceil(expected / self._size)
         if readers or not all(self._consume(number, min(number * self._size, expected)) for number in range(1, self._batches + 1)):
-            raise QueueInUse(f"Another client is reading the queue {queue.name}. Try again when it has finished")
+            raise QueueInUse(IN_USE.format(queue.name))
 
     def _counts(self) -> tuple[int, int]:
         _, ready, consumers = verified_counts(self._channel, self._queue.name)

@@ -1,0 +1,1 @@
+../../../runtime/src/celery_platform/_core/revoke_rules.py

@@ -1,0 +1,88 @@
+"""Dates each task, so that a stored revoke can tell the work that existed from work that is sent anew (_core/revoke_rules.py).
+
+A retry, a replacement, a callback and the next step of a chain or chord keep the date of the task that sends them. Any other task that a
+task's body sends is new work, or a task that reschedules itself would pass on its date for ever.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from celery import Celery, Task, signals
+from celery._state import get_current_worker_task
+from celery.app.amqp import AMQP
+from celery.worker.request import Request
+
+from celery_platform._compat import extensions, tracer
+from celery_platform._core.constants import BUILT_IN_PREFIXES
+from celery_platform._core.revoke_rules import CREATED_HEADER
+
+
+def install_sender(app: Celery) -> None:
+    """Date the tasks that an application sends."""
+    extensions.extend_sender(app, _DatingSender)
+
+
+def install_worker(app: Celery) -> None:
+    """Make an application's running tasks pass on their dates."""
+
+    def watch_tasks(**_: object) -> None:
+        for task in app.tasks.values():
+            tracer.wrap(task, _noting_end)
+
+    signals.worker_init.connect(watch_tasks, weak=False)
+    extensions.add("request", _DatedRequest, app)
+
+
+class _DatingSender(AMQP):
+    def _create_task_sender(self) -> Callable[..., Any]:
+        send = super()._create_task_sender()
+
+        def send_dated(producer: Any, name: str, message: Any, *args: Any, **options: Any) -> Any:
+            headers = message[0]
+            if created := _creation_time(headers):
+                headers[CREATED_HEADER] = created
+            return send(producer, name, message, *args, **options)
+
+        return send_dated
+
+
+def _creation_time(headers: Mapping[str, Any]) -> Any:
+    """Return the date for an outgoing task, or None if it continues work of unknown age."""
+    task = get_current_worker_task()
+    if task is not None and _continues(task, headers):
+        return (task.request.properties or {}).get(CREATED_HEADER)
+    return round(time.time(), 3)
+
+
+def _continues(task: Task, headers: Mapping[str, Any]) -> bool:
+    request = task.request
+    if request.is_eager:
+        return False
+    # After the body, Celery sends the workflow's next steps. Built-in tasks, such as `celery.chord_unlock`, do that in their bodies.
+    if request.get("_body_has_ended") or task.name.startswith(BUILT_IN_PREFIXES):
+        return True
+    is_replacement = (headers.get("replaced_task_nesting") or 0) > (request.get("replaced_task_nesting") or 0)
+    return bool(is_replacement or headers.get("id") == request.id)
+
+
+def _noting_end(task: Task, run: tracer.Body) -> tracer.Body:
+    def run_and_note_end(*args: Any, **kwargs: Any) -> Any:
+        try:
+            return run(*args, **kwargs)
+        finally:
+            task.request._body_has_ended = True
+
+    return run_and_note_end
+
+
+class _DatedRequest(Request):
+    """Keeps the date out of `request.headers`, which a task may compare, or pass to new tasks."""
+
+    def __init__(self, *args: Any, **options: Any) -> None:
+        super().__init__(*args, **options)
+        fields = self._request_dict
+        if created := fields.pop(CREATED_HEADER, None):
+            fields["properties"] = fields["properties"] | {CREATED_HEADER: created}

@@ -1,0 +1,51 @@
+"""Which tasks a stored revoke stops: those whose work existed when the revoke was made.
+
+A revoke is a line of JSON: a task ID, or a header and its stamp, such as `["order", "7"]`. It is stored with its Unix time.
+
+The Ansible modules use this file through a link in plugins/module_utils/formats, so it imports only the standard library.
+"""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Callable, Mapping
+from typing import Any
+
+#: The header with the Unix time at which a task, or the workflow that it continues, was first sent.
+CREATED_HEADER = "celery_platform_created"
+#: Seconds by which the clocks of a task's sender and a revoke's sender may differ.
+CLOCK_TOLERANCE = 1
+#: Seconds for which a task without CREATED_HEADER and without an ETA is assumed to have waited.
+UNDATED_AGE = 7 * 24 * 3600
+#: Divides a revoke's score in Redis into its time.
+MICROSECONDS = 1_000_000
+
+
+def stamps_of(headers: Mapping[str, Any]) -> list[list[Any]]:
+    """Return a `[header, stamp]` pair for each stamp of a task."""
+    stamps = headers.get("stamps")
+    if not isinstance(stamps, dict):
+        return []
+    return [[header, stamp] for header, values in stamps.items() for stamp in (values if isinstance(values, list) else [values])]
+
+
+def is_revoked(headers: Mapping[str, Any], revokes: Mapping[str, float], encode: Callable[[Any], str] = json.dumps) -> bool:
+    """Return whether a task's ID or one of its stamps was revoked after its work was created. `revokes` has the time of each revoke."""
+
+    def is_revoked_since(entry: object, since: float) -> bool:
+        try:
+            revoked = revokes.get(encode(entry))
+        except (TypeError, ValueError, RecursionError):
+            # A sender can put values into AMQP headers that no revoke can name.
+            return False
+        return revoked is not None and since <= revoked + CLOCK_TOLERANCE
+
+    created = headers.get(CREATED_HEADER)
+    if isinstance(created, int | float):
+        id_since = stamp_since = created
+    else:
+        # Plain Celery or an earlier release sent the task. An ID is rarely used again, but a stamp may name a customer.
+        id_since = 0
+        stamp_since = 0 if headers.get("eta") else time.time() - UNDATED_AGE
+    return is_revoked_since(headers.get("id"), id_since) or any(is_revoked_since(pair, stamp_since) for pair in stamps_of(headers))

@@ -1,0 +1,35 @@
+"""A stored revoke stops the tasks that were created before it."""
+
+import time
+
+import pytest
+
+from celery_platform._control.revoke_stores import encode, latest
+from celery_platform._core.revoke_rules import CREATED_HEADER, UNDATED_AGE, is_revoked
+
+BY_ID, BY_STAMP = {"id": "reminder"}, {"id": "other", "stamps": {"customer": [41, 42]}}
+
+
+@pytest.mark.parametrize("task", [BY_ID, BY_STAMP])
+@pytest.mark.parametrize(("created", "expected"), [(99, True), (100.5, True), (102, False)])
+def test_dated_task_is_revoked_only_if_it_existed(task, created, expected):
+    assert is_revoked(task | {CREATED_HEADER: created}, {'"reminder"': 100, '["customer", 42]': 100}) is expected
+
+
+@pytest.mark.parametrize(
+    ("task", "age", "expected"),
+    [
+        (BY_ID, 2 * UNDATED_AGE, True),
+        (BY_STAMP, UNDATED_AGE / 2, True),
+        (BY_STAMP, 2 * UNDATED_AGE, False),
+        (BY_STAMP | {"eta": "2030-01-01T00:00:00"}, 2 * UNDATED_AGE, True),
+        ({"id": "other", "stamps": {"customer": object()}, CREATED_HEADER: "invalid"}, 0, False),
+    ],
+)
+def test_undated_task(task, age, expected):
+    assert is_revoked(task, dict.fromkeys(['"reminder"', '["customer", 42]'], time.time() - age)) is expected
+
+
+def test_latest_time_of_each_valid_revoke_is_kept():
+    revokes = latest([('"a"', 3), ('"a"', 1), ("[1]", 2), ('"b"', float("nan")), ('["shop", {"b": 1, "a": 2}]', 2)])
+    assert revokes == {'"a"': 3, encode(["shop", {"a": 2, "b": 1}]): 2}
