@@ -13,7 +13,7 @@ from support.sites import wait_for
 from support.targets import slow_cases
 
 SHOP = """
-import json, os, subprocess, time
+import functools, json, os, subprocess, time
 from celery import Celery
 from celery.exceptions import SoftTimeLimitExceeded
 
@@ -73,6 +73,22 @@ def publish():
         time.sleep(0.05)
     record("started", pool=os.getpid(), **{name: child.pid for name, child in children.items()})
     time.sleep(300)
+
+@functools.cache
+def converter():
+    return subprocess.Popen(["cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+
+@app.task(name="first_use")
+def first_use():
+    try:
+        record("started", child=converter().pid)
+        time.sleep(300)
+    except SystemExit:
+        converter().wait()
+
+@app.task(name="reuse")
+def reuse():
+    record("reused", child=state(converter().pid))
 
 @app.task(name="watch")
 def watch():
@@ -147,6 +163,20 @@ def test_subprocesses_are_gone_before_another_worker_gets_the_task(site, read, c
                 worker.send_signal(signal.SIGQUIT if "cold" in cause else signal.SIGTERM)
 
             assert read("again") == {"files": ["stubborn"], "states": ["Z", "Z", "Z"]}
+
+
+@pytest.mark.parametrize("cause", ["soft limit", *slow_cases("caught termination")])
+def test_later_task_gets_no_handle_of_a_killed_subprocess(site, read, cause):
+    app = site.producer()
+    with site.worker():
+        id = app.send_task("first_use", soft_time_limit=2 if cause == "soft limit" else None).id
+        read("started")
+        app.send_task("reuse")
+        if cause == "caught termination":
+            app.control.revoke(id, terminate=True)
+
+        assert read("reused")["child"] != "Z"
+    assert "WorkerLostError" not in site.log()
 
 
 @pytest.mark.slow

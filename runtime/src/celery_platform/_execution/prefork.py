@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import signal
+import sys
 import time
 from collections.abc import Callable
+from types import FrameType
 from typing import Any
 
-from billiard.pool import SIG_SOFT_TIMEOUT
+from billiard.pool import EX_RECYCLE, SIG_SOFT_TIMEOUT
 from billiard.process import BaseProcess
 from celery.concurrency import asynpool
 from kombu.asynchronous.hub import Hub
@@ -94,6 +96,9 @@ class Worker(asynpool.Worker):
         wait_for_job: Callable[[], Any] = self.wait_for_job
 
         def wait_for_interruptible_job() -> Any:
+            if subprocesses.were_stopped.is_set():
+                # As after `worker_max_tasks_per_child`.
+                sys.exit(EX_RECYCLE)
             message = wait_for_job()
             if not message:
                 return message
@@ -105,8 +110,15 @@ class Worker(asynpool.Worker):
 
     def on_loop_start(self, pid: int) -> None:
         """Record terminations. billiard has installed its signal handlers by now."""
-        if callable(handler := signal.getsignal(signal.SIGTERM)):
-            signal.signal(signal.SIGTERM, task_signals.recording(handler))
+        handler: Any = signal.getsignal(signal.SIGTERM)
+
+        def terminate(number: int, frame: FrameType | None) -> None:
+            # The main process stops the subprocesses, even if the task catches the SystemExit.
+            subprocesses.were_stopped.set()
+            handler(number, frame)
+
+        if callable(handler):
+            signal.signal(signal.SIGTERM, task_signals.recording(terminate))
         super().on_loop_start(pid)
 
     def _ensure_messages_consumed(self, completed: int) -> Any:

@@ -57,6 +57,8 @@ REQUEUE_INTERVAL = 1
 MAX_SEARCHES = 10
 #: Held while Celery reports a hard time limit and kills the task's process. The subprocesses' grace period begins after that.
 _killing = threading.Lock()
+#: Set in a pool process whose subprocesses were stopped. It exits after its task, because later tasks could use their dead handles.
+were_stopped = threading.Event()
 
 
 def install(app: Celery) -> None:
@@ -170,6 +172,7 @@ def stop_own(task_id: str) -> None:
     cleanup = _Cleanup(task_id, os.getpid(), tag, grace=0)
     if count := sum(map(_is_alive, cleanup.subprocesses())):
         logger.info("Stopping %d subprocesses of task %s", count, task_id)
+        were_stopped.set()
         cleanup.stop()
 
 
