@@ -128,7 +128,8 @@ def declare(rabbitmq_node: tuple[str, Control]) -> Callable[[str, list[str]], No
         publishing.declare_delays(app)
         with app.connection_for_write() as connection:
             RabbitStore.queue(connection.default_channel).declare()
-            RabbitStore._expected(connection.default_channel).declare()
+            RabbitStore.expected(connection.default_channel).declare()
+            RabbitStore.transit(connection.default_channel).declare()
             event_exchange(connection.default_channel).declare()
         with closing(RabbitPauses(app)) as pauses:
             for queue in queues:

@@ -11,7 +11,17 @@ import re
 from collections import Counter
 from collections.abc import Iterable
 
-from ..formats.layout import DEAD_LETTERS, DELAY_PROBES, EXPECTED_LETTERS, LANE, LANE_KEY, SET_ASIDE_QUEUE, TASK_EXCHANGE_PREFIX, lane_name
+from ..formats.layout import (
+    DEAD_LETTERS,
+    DELAY_PROBES,
+    EXPECTED_LETTERS,
+    LANE,
+    LANE_KEY,
+    LETTERS_IN_TRANSIT,
+    SET_ASIDE_QUEUE,
+    TASK_EXCHANGE_PREFIX,
+    lane_name,
+)
 from ..storage import stored_items as items
 from ..storage.stored_items import Item, Tally
 from . import programs
@@ -19,7 +29,7 @@ from .cli import Rabbit, RabbitError
 from .erlang import script
 from .queries import query
 
-LETTER_QUEUES = [DEAD_LETTERS, EXPECTED_LETTERS]
+LETTER_QUEUES = [DEAD_LETTERS, EXPECTED_LETTERS, LETTERS_IN_TRANSIT]
 DELAY_QUEUE = re.compile(r"celery_delayed_\d+")
 #: The number of delay queues, and the words that a delay puts before a routing key (kombu/transport/native_delayed_delivery.py).
 DELAY_LEVELS = 28

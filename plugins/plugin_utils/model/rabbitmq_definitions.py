@@ -43,8 +43,8 @@ TASKS = layout.TASK_EXCHANGE_PREFIX
 LETTER_EXCHANGE = TASKS + layout.DEAD_LETTERS
 EVENT_EXCHANGES = (layout.EVENTS, layout.PERIODIC_EVENTS)
 PAUSES = f"{layout.PAUSE_PREFIX}.+"
-#: The queues of dead letters. The second holds expected failures, which raise no alert.
-LETTERS = (layout.DEAD_LETTERS, layout.EXPECTED_LETTERS)
+#: The queues of dead letters. The second holds expected failures, which raise no alert. The third is used to free disk space.
+LETTERS = (layout.DEAD_LETTERS, layout.EXPECTED_LETTERS, layout.LETTERS_IN_TRANSIT)
 #: The queues in which tasks wait for an operator.
 KEPT = (*LETTERS, layout.SET_ASIDE_QUEUE)
 

@@ -1,4 +1,4 @@
-"""Only age removes a dead letter, unless `dead_letters_max` is set. See test_full_redis.py for a Redis that they fill."""
+"""Only age removes a real failure, unless `dead_letters_max` is set. See test_full_redis.py for a Redis that they fill."""
 
 import time
 from contextlib import suppress
@@ -74,3 +74,12 @@ def test_expected_failures_have_their_own_maximum(shop):
         store.add(letter(id, reason=reason))
     assert (list(store.trim("failed")), list(store.trim(EXPECTED)), list(store.trim(EXPECTED))) == ([], ["1", "2"], [])
     assert [kept.id for kept in store.list()] == ["payment", "3"]
+
+
+def test_only_expected_failures_are_limited_by_default(shop, monkeypatch):
+    store = store_of(shop.producer())
+    monkeypatch.setattr(f"{type(store).__module__}.MAX_EXPECTED", 1)
+    for id, reason in (("payment", "failed"), ("refund", "failed"), ("1", EXPECTED), ("2", EXPECTED)):
+        store.add(letter(id, reason=reason))
+    assert (list(store.trim("failed")), list(store.trim(EXPECTED))) == ([], ["1"])
+    assert [kept.id for kept in store.list()] == ["payment", "refund", "2"]

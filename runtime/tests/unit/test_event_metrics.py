@@ -117,6 +117,13 @@ def test_an_event_that_is_none_does_no_harm(events: event_metrics.EventMetrics, 
     list(Collector(BrokerStats, events).collect())
 
 
+def test_count_of_dead_letters_stays_while_a_backup_holds_them(events: event_metrics.EventMetrics) -> None:
+    polls = [BrokerStats(dead_letters=5), BrokerStats(dead_letters=1, letters_in_use=True), BrokerStats(dead_letters=2)]
+    collector = Collector(iter(polls).__next__, events)
+    counts = [metric.samples[0].value for _ in polls for metric in collector.collect() if metric.name == "celery_dead_letters"]
+    assert counts == [5, 5, 2]
+
+
 def test_a_name_that_is_no_utf_8_does_not_keep_the_others_from_prometheus(
     events: event_metrics.EventMetrics, registry: CollectorRegistry
 ) -> None:

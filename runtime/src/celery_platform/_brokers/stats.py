@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -161,6 +162,11 @@ class RabbitMQPoller:
                 else:
                     stats.lengths[name, ""], stats.consumers[name] = messages, consumers
             self._add_held(channel, stats)
+            # Not every broker has this queue.
+            with suppress(*self.connection.channel_errors):
+                _, messages, consumers = declare_passively(channel, layout.LETTERS_IN_TRANSIT)
+                stats.dead_letters += messages
+                stats.letters_in_use |= bool(consumers)
         return stats
 
     def _add_held(self, channel: Any, stats: BrokerStats) -> None:

@@ -13,6 +13,8 @@ from celery_platform._core.spool import TemporaryDatabase, as_blob, packed, unpa
 from celery_platform._dead_letters.model import task_id_of
 
 Value = TypeVar("Value")
+#: The queue, the delivery tag and the size of a RabbitMQ message.
+Receipt = tuple[str, int, int]
 
 #: Selects the latest copy of each key, oldest first, and whether another key has its task ID.
 LATEST = """
@@ -54,7 +56,7 @@ class LetterIndex(TemporaryDatabase, Generic[Value]):
         """Return whether `add` keeps a dead letter with this key or task ID."""
         return self._task_ids is None or task_id_of(key) in self._task_ids
 
-    def add(self, key: str, failed: float, position: int, value: Value, receipts: Sequence[tuple[int, int]] = ()) -> None:
+    def add(self, key: str, failed: float, position: int, value: Value, receipts: Sequence[Receipt] = ()) -> None:
         """Add a copy. `position` orders equal times, and `receipts` identify the copy's messages."""
         if self.wants(key):
             row = as_blob(task_id_of(key)), as_blob(key), float(failed), position, packed(receipts), packed(value)
@@ -68,7 +70,7 @@ class LetterIndex(TemporaryDatabase, Generic[Value]):
             if ids is None or id in ids:
                 yield Entry(id, key, unpacked(value))
 
-    def receipts(self, key: str) -> list[tuple[int, int]]:
+    def receipts(self, key: str) -> list[Receipt]:
         """Return the receipts of all copies of a dead letter."""
         rows = self._rows("SELECT receipts FROM copies WHERE task_id = ? AND key = ?", as_blob(task_id_of(key)), as_blob(key))
         return [receipt for (blob,) in rows for receipt in unpacked(blob)]

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import zlib
 from collections.abc import Callable
+from typing import Any
 from uuid import uuid4
 
 from celery_platform._brokers.errors import is_too_large
@@ -22,23 +23,25 @@ MIN_PART_SIZE = 1024
 MAX_DOCUMENT_SIZE = 2**30
 
 
-def publish_parts(document: str, publish: Callable[..., None]) -> None:
+def publish_parts(document: str, publish: Callable[..., None], headers: dict[str, Any]) -> None:
     """Publish a document in as few parts as the broker accepts.
 
     Args:
         document: The dead letter.
         publish: Takes a body and kombu's options; raises the broker's errors, which this function passes on.
+        headers: Further headers of each part.
     """
     packed = zlib.compress(document.encode(), level=1)
     size = len(packed)
     while True:
         offsets = range(0, len(packed), size)
-        shared = {DOCUMENT: str(uuid4()), COUNT: len(offsets)}
+        shared = headers | {DOCUMENT: str(uuid4()), COUNT: len(offsets)}
         try:
             # No part is larger than the first, so a refusal for size leaves no part behind.
             for index, offset in enumerate(offsets):
-                headers = shared | {INDEX: index}
-                publish(packed[offset : offset + size], content_type=CONTENT_TYPE, content_encoding="binary", headers=headers)
+                publish(
+                    packed[offset : offset + size], content_type=CONTENT_TYPE, content_encoding="binary", headers=shared | {INDEX: index}
+                )
         except Exception as error:
             if not is_too_large(error) or size <= MIN_PART_SIZE:
                 raise

@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import logging
 import math
-import random
-import time
 from collections.abc import Callable, Collection, Iterable, Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -19,19 +17,19 @@ from kombu.entity import Exchange, Queue
 from celery_platform._brokers import writes
 from celery_platform._brokers.errors import OutcomeUnknown, is_permanent, is_too_large
 from celery_platform._brokers.publishing import pooled_producer
-from celery_platform._brokers.rabbitmq.browsing import QueueInUse, is_absent
+from celery_platform._brokers.rabbitmq.browsing import Turn, is_absent
 from celery_platform._brokers.rabbitmq.encoding import amqp_properties, amqp_value
 from celery_platform._brokers.rabbitmq.window import Item, Result, Window
 from celery_platform._compat.delayed_delivery import MAX_LEVEL, calculate_routing_key, level_name
 from celery_platform._compat.queue_counts import declare_passively
 from celery_platform._core.constants import RETRY_ONCE
-from celery_platform._core.layout import EXPECTED_LETTERS
+from celery_platform._core.layout import EXPECTED_LETTERS, LETTERS_IN_TRANSIT
 from celery_platform._core.outcomes import EXPECTED
 from celery_platform._dead_letters import parts
 from celery_platform._dead_letters.index import LetterIndex
 from celery_platform._dead_letters.model import NAME, SINCE_HEADER, DeadLetter, Letters, Original
-from celery_platform._dead_letters.rabbitmq_reading import Reading, letter_of
-from celery_platform._dead_letters.store import DocumentStore
+from celery_platform._dead_letters.rabbitmq_reading import Reading, Usage, letter_of
+from celery_platform._dead_letters.store import MAX_EXPECTED, DocumentStore
 from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.dead_letters")
@@ -63,22 +61,25 @@ def copy_options(original: Original) -> dict[str, Any]:
 class RabbitStore(DocumentStore):
     """A store in a quorum queue. The queue holds this store's documents, and messages that a RabbitMQ policy dead-lettered.
 
-    Expected failures have a second queue. A broker that others run may lack it, and then they go to the first.
+    Expected failures have a second queue. A broker that others run may lack it, and then they go to the first. A third
+    queue is empty except during a compaction (rabbitmq_compaction.py).
 
     Args:
         app: The application.
         expire: Seconds for which documents are kept.
-        most: Maximum number of messages in each queue, or None for no limit.
+        most: Maximum number of messages in each queue, or None to limit only the expected failures.
     """
 
     #: RabbitMQ delays by whole seconds, and a delayed task can arrive up to one second early.
     least_delay = 2
-    queue, _expected = _queue(NAME), _queue(EXPECTED_LETTERS)
+    queue, expected, transit = _queue(NAME), _queue(EXPECTED_LETTERS), _queue(LETTERS_IN_TRANSIT)
 
     def __init__(self, app: Celery, expire: int = Settings.dead_letters_expire, most: int | None = None) -> None:
         super().__init__(app)
         self.expire, self.most, self._window = expire, most, Window(app)
         self._reading: Reading | None = None
+        #: What the latest reading has left and removed, by the name of each queue that exists.
+        self.usage: dict[str, Usage] = {}
 
     def publish(self, body: str | bytes, **options: Any) -> None:
         """Publish a persistent message with kombu's options, and wait for its confirmation, except within `windowed`."""
@@ -95,38 +96,38 @@ class RabbitStore(DocumentStore):
         document = self.write(letter)
         if letter.reason == EXPECTED:
             try:
-                self._add(document, self._expected)
+                self.add_document(document, self.expected, self.expire)
             except Exception as error:
                 if not is_permanent(error):
                     raise
                 logger.warning("Cannot use the queue %s, so an expected failure goes to %s: %s", EXPECTED_LETTERS, NAME, error)
             else:
                 return
-        self._add(document, self.queue)
+        self.add_document(document, self.queue, self.expire)
 
-    def _add(self, document: str, queue: Queue) -> None:
+    def add_document(self, document: str, queue: Queue, expiration: float, headers: dict[str, Any] | None = None) -> None:
+        """Publish a document that expires after some seconds, in parts if necessary."""
         address: dict[str, Any] = {"exchange": queue.exchange, "routing_key": queue.routing_key, "declare": [queue]}
-        publish: Callable[..., None] = partial(self.publish, **address | {"expiration": self.expire})
+        publish: Callable[..., None] = partial(self.publish, **address | {"expiration": expiration})
         try:
-            publish(document, content_type="application/json", content_encoding="utf-8")
+            publish(document, content_type="application/json", content_encoding="utf-8", headers=headers)
         except Exception as error:
             if not is_too_large(error):
                 raise
-            parts.publish_parts(document, publish)
+            parts.publish_parts(document, publish, headers or {})
 
     def trim(self, reason: str) -> Iterator[str]:
         """See Store. A `max-length` policy is not used, because RabbitMQ would not report what it drops."""
-        if self.most is None:
-            return
         if reason == EXPECTED:
             try:
-                yield from self._trim(EXPECTED_LETTERS, self.most)
+                yield from self._trim(EXPECTED_LETTERS, self.most or MAX_EXPECTED)
             except (AccessRefused, NotFound):
                 # `add` has used the other queue.
                 pass
             else:
                 return
-        yield from self._trim(NAME, self.most)
+        if self.most is not None:
+            yield from self._trim(NAME, self.most)
 
     def _trim(self, name: str, most: int) -> Iterator[str]:
         with self.app.pool.acquire(block=True) as connection, connection.channel() as channel:
@@ -151,33 +152,26 @@ class RabbitStore(DocumentStore):
     @contextmanager
     def _read(self, ids: Collection[str] | None) -> Iterator[Reading]:
         # An alarm may have blocked a pooled connection.
-        with self.app.connection_for_write(heartbeat=0) as connection:
-            connection.ensure_connection(**RETRY_ONCE | {"max_retries": max(1, len(connection.alt))})
-            deadline = time.monotonic() + READ_TIMEOUT
-            while True:
-                # An error closes its channel, which would return the first queue's messages.
-                channel, other = connection.channel(), connection.channel()
-                with LetterIndex[DeadLetter](ids) as index:
-                    reading = Reading(self, index)
-                    try:
-                        reading.read(self.queue(channel))
-                        self._read_expected(reading, other)
-                    except QueueInUse:
-                        if time.monotonic() > deadline:
-                            raise
-                    else:
-                        yield reading
-                        return
-                channel.close()
-                other.close()
-                time.sleep(random.uniform(0.02, 0.3))  # noqa: S311
+        with self.app.connection_for_write(heartbeat=0) as connection, ExitStack() as indexes:
+            turn = Turn(connection, NAME)
 
-    def _read_expected(self, reading: Reading, channel: Any) -> None:
-        try:
-            reading.read(self._expected(channel))
-        except (AccessRefused, NotFound) as error:
-            if not is_absent(error):
-                raise
+            def read() -> Reading:
+                # Removes the index of an earlier attempt.
+                indexes.close()
+                reading = Reading(self, indexes.enter_context(LetterIndex[DeadLetter](ids)), turn)
+                reading.read(self.queue(connection.channel()))
+                for optional in (self.expected, self.transit):
+                    try:
+                        # An error closes its channel, which would return another queue's messages.
+                        reading.read(optional(connection.channel()))
+                    except (AccessRefused, NotFound) as error:
+                        if not is_absent(error):
+                            raise
+                return reading
+
+            reading = turn.take(read, READ_TIMEOUT)
+            self.usage = reading.usage
+            yield reading
 
     @contextmanager
     def _held(self, ids: Collection[str] | None) -> Iterator[Reading]:
@@ -219,7 +213,7 @@ class RabbitStore(DocumentStore):
         wanted, removed = set(ids), 0
         with self._held(wanted) as reading, writes.unknown_if_interrupted(REMOVAL):
             for entry in reading.index.entries(wanted):
-                reading.remove(entry.key)
+                reading.remove(entry)
                 progress(1)
                 removed += 1
         return removed
@@ -234,7 +228,7 @@ class RabbitStore(DocumentStore):
                     progress(1)
                     replayed += 1
                     with writes.unknown_if_interrupted(REMOVAL):
-                        reading.remove(entry.key)
+                        reading.remove(entry)
         return replayed
 
     def _replay(self, letter: DeadLetter) -> bool:

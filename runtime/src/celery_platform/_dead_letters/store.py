@@ -33,6 +33,8 @@ logger = logging.getLogger("celery_platform.dead_letters")
 
 #: Maximum characters of the error and of the traceback in PARKED_HEADER, which shares one frame with all other headers.
 MAX_PARKED_ERROR_LENGTH = 2000
+#: The number of expected failures that are kept without `dead_letters_max`. They are normal outcomes, and raise no alert.
+MAX_EXPECTED = 10_000
 
 
 class Store(Protocol):

@@ -81,15 +81,17 @@ class SettlingConsumer(Consumer):
         self._trim(letter.reason)
 
     def _trim(self, reason: str) -> None:
-        """Apply `dead_letters_max`. Log each deleted dead letter, and send the `task-dead-letter-deleted` event for it."""
-        level = logging.INFO if reason == EXPECTED else logging.WARNING
+        """Limit the dead letters. Log each deleted dead letter, and send the `task-dead-letter-deleted` event for it."""
         try:
             for id in self.store.trim(reason):
-                logger.log(level, "Deleted the dead letter of task %s, the oldest beyond dead_letters_max", _one_line(id))
+                if reason == EXPECTED:
+                    logger.info("Deleted the dead letter of task %s, the oldest beyond the limit for expected failures", _one_line(id))
+                else:
+                    logger.warning("Deleted the dead letter of task %s, the oldest beyond dead_letters_max", _one_line(id))
                 if self.event_dispatcher:
                     self.event_dispatcher.send("task-dead-letter-deleted", uuid=id)
         except Exception as error:
-            logger.error("Cannot apply dead_letters_max. Retrying with the next dead letter: %s: %s", type(error).__name__, error)
+            logger.error("Cannot limit the dead letters. Retrying with the next dead letter: %s: %s", type(error).__name__, error)
 
     def _park(self, letter: DeadLetter) -> bool:
         """Republish a dead letter's message with a delay. Return whether the broker accepted it."""

@@ -28,6 +28,7 @@ class Collector:
         self._pending_poll: Future[BrokerStats] | None = None
         self._up = True
         self._errors: dict[str, str] = {}
+        self._letters = 0
 
     def poll_broker(self) -> BrokerStats | None:
         """Return the broker's statistics, or None on an error or a timeout. The next scrape waits for a poll that is still pending."""
@@ -80,7 +81,9 @@ class Collector:
             yield gauge_by("queue", "celery_scheduled", "Number of scheduled tasks that are not yet due.", snapshot.scheduled)
             text = "Unix time at which the next scheduled task is due."
             yield gauge_by("queue", "celery_next_scheduled_timestamp_seconds", text, snapshot.next_scheduled)
-            letters = {} if DEAD_LETTERS in snapshot.errors else {"": snapshot.dead_letters}
+            # RabbitMQ does not count the dead letters that a backup or a listing holds.
+            self._letters = max(snapshot.dead_letters, self._letters if snapshot.letters_in_use else 0)
+            letters = {} if DEAD_LETTERS in snapshot.errors else {"": self._letters}
             yield gauge_by("queue", "celery_dead_letters", "Number of stored dead letters.", letters)
         events, workers = self.events, self.events.known_workers()
         up = {name: worker.up for name, worker in workers.items()}

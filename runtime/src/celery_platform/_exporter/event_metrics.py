@@ -118,7 +118,7 @@ class EventMetrics:
         self.lag = Gauge("celery_exporter_lag_seconds", text, registry=registry)
         self.states = Counter("celery_tasks", "Number of task events by state.", ["task", "queue", "state"], registry=registry)
         self.dead = Counter("celery_dead_letters", "Number of tasks that failed permanently.", ["queue", "reason"], registry=registry)
-        text = "Number of dead letters that workers deleted because of `dead_letters_max`."
+        text = "Number of dead letters that workers deleted because of `dead_letters_max` or the limit for expected failures."
         self.deleted = Counter("celery_dead_letters_deleted", text, registry=registry)
         # Prometheus does not see an increase in the first sample of a series, so each series starts at 0.
         for queue in self.queues:

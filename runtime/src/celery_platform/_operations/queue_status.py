@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import logging
+import time
 from collections import Counter
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 
 from celery import Celery
@@ -25,6 +26,8 @@ logger = logging.getLogger("celery_platform.pauses")
 
 #: Seconds to wait for workers' replies. The second attempt gives a busy host time before a queue is reported as having no consumer.
 REPLY_TIMEOUTS = (1, 3)
+#: Seconds to wait for a reader of RabbitMQ's dead letters, such as a backup, which hides them from the count; and between two counts.
+READER_TIMEOUT, READER_INTERVAL = 10, 1
 
 
 @dataclass(frozen=True)
@@ -57,6 +60,12 @@ def read_status(app: Celery, settings: Settings) -> tuple[list[QueueStatus], int
         kombu.exceptions.OperationalError: if RabbitMQ is unavailable or cannot report on a queue.
     """
     snapshot, waiting = _poll(app, settings)
+    deadline = time.monotonic() + READER_TIMEOUT
+    while snapshot.letters_in_use and time.monotonic() < deadline:
+        time.sleep(READER_INTERVAL)
+        snapshot, waiting = _poll(app, settings)
+    # A client that is still reading holds at least one.
+    dead_letters = snapshot.dead_letters + snapshot.letters_in_use
     names = [queue.name for queue in settings.queues]
     pauses = pausing.current_pauses(app, settings)
     found = [
@@ -69,7 +78,7 @@ def read_status(app: Celery, settings: Settings) -> tuple[list[QueueStatus], int
             consumers = consumers_of(app, timeout)
         except Unconfirmed as error:
             logger.warning("The consumers are not counted: %s", error)
-            return found, snapshot.dead_letters
+            return found, dead_letters
         if all(consumers[name] or name in pauses for name in names):
             break
     # RabbitMQ keeps counting a cancelled consumer until its running tasks have finished. During an alarm, workers cannot be asked.
@@ -78,7 +87,7 @@ def read_status(app: Celery, settings: Settings) -> tuple[list[QueueStatus], int
         counts |= pausing.count_ignoring_workers(app, pauses) if pauses else {}
     except Blocked as error:
         logger.warning("The consumers of paused queues are not counted: %s", error)
-    return [replace(queue, consumers=counts.get(queue.name, 0)) for queue in found], snapshot.dead_letters
+    return [replace(queue, consumers=counts.get(queue.name, 0)) for queue in found], dead_letters
 
 
 def read_delays(app: Celery) -> delays.DelayStatus:
@@ -89,7 +98,8 @@ def read_delays(app: Celery) -> delays.DelayStatus:
 
 def _poll(app: Celery, settings: Settings) -> tuple[stats.BrokerStats, Counter[str]]:
     """Return the broker's statistics and the length of each queue. Raises the same errors as `read_status`."""
-    snapshot = stats.poller_for(app, settings, verify=True).poll()
+    with closing(stats.poller_for(app, settings, verify=True)) as poller:
+        snapshot = poller.poll()
     if snapshot.errors:
         raise OperationalError("; ".join(f"Cannot read the queue {name}: {error}" for name, error in snapshot.errors.items()))
     waiting: Counter[str] = Counter()

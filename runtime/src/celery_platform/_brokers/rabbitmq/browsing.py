@@ -15,7 +15,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from amqp.exceptions import AccessRefused, NotFound, PreconditionFailed, ResourceLocked
-from kombu import Connection
+from kombu.connection import Connection
 from kombu.entity import Queue
 from kombu.exceptions import OperationalError
 from kombu.transport import pyamqp

@@ -9,7 +9,7 @@ import sys
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import closing, nullcontext
+from contextlib import closing, contextmanager, nullcontext
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
@@ -25,6 +25,7 @@ from celery_platform._core.outcomes import RESULT_NOT_STORED
 from celery_platform._core.spool import Spool
 from celery_platform._core.text import PURGED_LINE, printable
 from celery_platform._dead_letters.model import REASONS, DeadLetter
+from celery_platform._dead_letters.rabbitmq_compaction import free_space
 from celery_platform._dead_letters.rabbitmq_store import one_reading
 from celery_platform._dead_letters.store import Store
 from celery_platform.cli.console import (
@@ -210,7 +211,7 @@ def replay(ids: tuple[str, ...], stdin: bool, everything: bool, yes: bool, **fil
     --all skips the tasks that finished but could not store their result, unless --reason selects them.
     """
     ids += tuple(json.load(sys.stdin)) if stdin else ()
-    with open_deployment() as (_, store), one_reading(store, ids or None) if yes else nullcontext():
+    with _removing(ids, yes) as store:
         selected = _selected(store, ids, everything, filters, skip_finished=everything and not filters["reason"])
         if selected and not yes and everything:
             confirm(f"Replay {len(selected)} tasks?")
@@ -222,7 +223,7 @@ def replay(ids: tuple[str, ...], stdin: bool, everything: bool, yes: bool, **fil
 def purge(ids: tuple[str, ...], stdin: bool, everything: bool, yes: bool, **filters: Any) -> None:
     """Delete dead letters permanently."""
     ids += tuple(json.load(sys.stdin)) if stdin else ()
-    with open_deployment() as (_, store), one_reading(store, ids or None) if yes else nullcontext():
+    with _removing(ids, yes) as store:
         selected = _selected(store, ids, everything, filters)
         if selected and not yes:
             confirm(f"Permanently delete {len(selected)} dead letters?")
@@ -230,6 +231,25 @@ def purge(ids: tuple[str, ...], stdin: bool, everything: bool, yes: bool, **filt
         if selected and not sys.stderr.isatty():
             click.echo(PURGED_LINE + json.dumps([*selected]), err=True)
         _report("deleted", count, selected, ids, filters["until"])
+
+
+@contextmanager
+def _removing(ids: tuple[str, ...], yes: bool) -> Iterator[Store]:
+    """Yield the store for a replay or a purge, and then free the broker's disk space."""
+    with open_deployment() as (_, store):
+        try:
+            with one_reading(store, ids or None) if yes else nullcontext():
+                yield store
+        except click.exceptions.Exit:
+            # Some of the dead letters were not found, or were kept.
+            _free_space(store)
+            raise
+        _free_space(store)
+
+
+def _free_space(store: Store) -> None:
+    if notice := free_space(store):
+        click.echo(printable(notice), err=True)
 
 
 def _report(done: str, count: int, selected: dict[str, str], ids: tuple[str, ...], until: object) -> None:
