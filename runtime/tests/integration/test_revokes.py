@@ -270,6 +270,9 @@ def test_digests_of_an_earlier_release_are_honoured(shop, redis_url):
     redis.Redis.from_url(redis_url).zadd(f"shop:{legacy.DIGESTS}", dict.fromkeys(digests, 1))
     send_tasks(shop, countdown=1)
     assert_only_the_wanted_task_runs(shop)
+    run(shop, f"{SEND}send('new')")
+    with shop.worker("--queues=default"):
+        wait_for("the new tasks", lambda: ran(shop) == ["new ID", "new stamp", "wanted"], why=shop.log)
 
 
 @pytest.mark.slow

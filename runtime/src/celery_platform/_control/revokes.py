@@ -52,11 +52,14 @@ POLL_INTERVAL = 1
 
 #: The revokes that the worker of this process knows.
 _known: Revokes = {}
+_digests = legacy.Digests()
 
 
 def is_revoked(headers: Mapping[str, Any]) -> bool:
     """Return whether a stored revoke stops the task with these message headers."""
-    return bool(_known) and revoke_rules.is_revoked(headers, _known, encode)
+    if _known and revoke_rules.is_revoked(headers, _known, encode):
+        return True
+    return _digests.match(headers)
 
 
 def _process_start() -> float:
@@ -84,7 +87,6 @@ class _Copies:
     def __init__(self, store: RevokeStore, prefix: str) -> None:
         self.store, self._prefix = store, prefix
         self._file: RevokeFile | None = None
-        self._digests: set[bytes] = set()
         self._started = _process_start()
         self._polled = -math.inf
 
@@ -116,15 +118,11 @@ class _Copies:
         stored = self.store.read(wait, partial(_keep_alive, consumer))
         self.learn(stored)
         if isinstance(self.store, RedisRevokes):
-            self._digests = legacy.scheduled_digests(self.store.client, self._prefix)
+            _digests.read(self.store.client, self._prefix)
         return stored
 
-    def poll(self, request: Request) -> None:
+    def poll(self) -> None:
         """Read the latest revokes from Redis when a task is received. Celery checks the request again before it runs the task."""
-        if self._digests:
-            entries = request.id, *revoke_rules.stamps_of(request.request_dict)
-            if not self._digests.isdisjoint(map(legacy.digest, entries)):
-                state.revoked.add(request.id)
         if isinstance(self.store, RedisRevokes) and time.monotonic() - self._polled >= POLL_INTERVAL:
             try:
                 self.learn(self.store.read_new())
@@ -217,9 +215,9 @@ def install(app: Celery, settings: Settings) -> None:
                 return {"error": f"revoked only on this worker: {error}"}
             return reply
 
-    def poll(sender: Consumer, request: Request, **_: object) -> None:
+    def poll(sender: Consumer, **_: object) -> None:
         if sender.app is app:
-            copies.poll(request)
+            copies.poll()
 
     app.control.mailbox.node_cls = RevokeNode
     extensions.add("consumer", type("Consumer", (_Consumer, extensions.Wrapper), {"revokes": copies}), app)
