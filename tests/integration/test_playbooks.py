@@ -48,6 +48,13 @@ def test_playbooks_are_found_whole_from_another_folder(tmp_path: Path, playbooks
     assert checked.stdout.count("playbook: ") == len(playbooks)
 
 
+def test_pauses_are_copied_after_the_brokers_start_and_before_the_switch(tmp_path: Path) -> None:
+    listed = run([ANSIBLE_PLAYBOOK, "-i", REPOSITORY / "inventories/quickstart", REPOSITORY / "site.yml", "--list-tasks"], tmp_path)
+    steps = ["Configure Redis", "Configure RabbitMQ", "Copy the pauses to the new broker", "Start the new revision, host by host"]
+
+    assert sorted(steps, key=listed.stdout.index) == steps
+
+
 def with_titles(names: list[str]) -> list[str]:
     """Replace the name of the play in stages/on_call.yml, which is a template, with the titles that the operations give it."""
     titles = [title for path in OPERATIONS for title in re.findall(r"__operation_title: (.+)", path.read_text())]
