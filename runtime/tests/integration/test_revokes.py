@@ -9,6 +9,7 @@ from contextlib import ExitStack
 import pytest
 import redis
 
+from celery_platform._compat.queue_counts import verified_counts
 from celery_platform._control import revoke_stores
 from celery_platform._core import layout, revoke_rules
 from celery_platform._legacy import revokes as legacy
@@ -174,20 +175,27 @@ def test_killed_worker_returns_its_revokes_to_a_broker_that_lost_them(shop, redi
 
 
 @pytest.mark.parametrize("shop", ["rabbitmq", *slow_cases("rabbitmq unrestricted")], indirect=True)
-def test_simultaneous_readers_take_turns(shop):
-    readers = 12
-    stores, start = [store_of(shop) for _ in range(readers)], threading.Barrier(readers)
-    for number in range(20):
-        stores[0].add({str(number): number + 0.5})
+def test_simultaneous_readers_take_turns(shop, monkeypatch):
+    readers, revokes = 6, {str(number): number + 0.5 for number in range(20)}
+    stores, start, alone = [store_of(shop) for _ in range(readers)], threading.Barrier(readers), threading.Lock()
+    for revoke, when in revokes.items():
+        stores[0].add({revoke: when})
+
+    def count_slowly(*arguments):
+        """Answer as late as a busy broker."""
+        assert alone.acquire(blocking=False), "two readers use the queue"
+        counts = verified_counts(*arguments)
+        time.sleep(0.1)
+        alone.release()
+        return counts
 
     def read(store):
         start.wait()
         return store.read()
 
-    # A reader that shares the messages with another waits for the rest, until this limit.
-    with pytest.MonkeyPatch.context() as patch, ThreadPoolExecutor(readers) as threads:
-        patch.setattr("celery_platform._brokers.rabbitmq.browsing.DELIVERY_TIMEOUT", 2 * revoke_stores.READ_WAIT)
-        assert list(threads.map(read, stores)) == [{str(number): number + 0.5 for number in range(20)}] * readers
+    monkeypatch.setattr("celery_platform._brokers.rabbitmq.browsing.verified_counts", count_slowly)
+    with ThreadPoolExecutor(readers) as threads:
+        assert list(threads.map(read, stores)) == [revokes] * readers
 
 
 @pytest.mark.slow
