@@ -47,6 +47,7 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..module_utils.formats.layout import OUTCOMES
 from ..module_utils.host.text import printable
 from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.rabbitmq import survey as rabbitmq_survey
@@ -111,7 +112,7 @@ def survey_rabbitmq(module: AnsibleModule, survey: Survey, tally: Tally) -> bool
         rabbit = Rabbit(module, module.params["rabbitmq"])
         rabbitmq_survey.count(rabbit, tally, survey.get("database"), survey.get("queues", []), module.params["mark"], survey.get("most"))
         return True
-    names = rabbitmq_survey.all_queues(survey["queues"])
+    names = rabbitmq_survey.all_queues([*survey["queues"], OUTCOMES])
     for name, count in query_release(module, survey["application"], "current", "counts", *names).items():
         tally.add(survey["application"], survey["database"], rabbitmq_survey.unread_item(name), count)
     return True

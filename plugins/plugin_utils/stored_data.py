@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
+from ..module_utils.formats.layout import OUTCOMES
 from ..module_utils.host.text import counted
 from ..module_utils.releases import deployed_revision
 from ..module_utils.storage import storage_rules
@@ -238,7 +239,7 @@ def _obstacle(row: Facts, survey: Facts, profile: Any) -> tuple[str, bool] | Non
         if row["kind"] == SET_ASIDE and profile.broker.broker == "rabbitmq":
             return "in Redis, which cannot move to RabbitMQ. Switch back to Redis and replay them", True
         return f"in a broker that it no longer uses ({survey['broker']}). Run `{command('move-broker')}`", True
-    if row["kind"] in ("queued", "scheduled", SET_ASIDE) and row["queue"] and row["queue"] not in profile.queues:
+    if row["kind"] in ("queued", "scheduled", SET_ASIDE) and row["queue"] and row["queue"] not in (*profile.queues, OUTCOMES):
         # In RabbitMQ, the scheduled tasks of all queues share the delay queues.
         can_delete = survey["local"] and (survey["broker"], row["kind"]) != ("rabbitmq", "scheduled")
         return f"for the queue {row['queue']}, which is not in celery_app_queues. Add the queue and a worker again", can_delete

@@ -1,4 +1,4 @@
-"""With default settings, an accepted task is on disk or on a second host."""
+"""With default settings, an accepted task or a chord's count is on disk or on a second host."""
 
 import pytest
 
@@ -12,12 +12,13 @@ PLAIN_CELERY = {"redis_users": [{"name": "billing", "password": f"{SECRET}9", "p
     [
         (1, {}, "always", 0),
         (1, {"redis_appendfsync": "everysec"}, "everysec", 0),
-        (1, {"celery_broker": "rabbitmq"}, "everysec", 0),
+        (1, {"celery_broker": "rabbitmq"}, "always", 0),
         (1, {"celery_broker": "rabbitmq", **PLAIN_CELERY}, "always", 0),
         (2, {}, "everysec", 1),
-        (2, {"celery_broker": "rabbitmq"}, "everysec", 0),
+        (2, {"celery_broker": "rabbitmq"}, "always", 0),
         (2, {"redis_min_replicas_to_write": 0}, "always", 0),
         (3, {}, "everysec", 1),
+        (3, {"celery_broker": "rabbitmq"}, "everysec", 1),
         (3, PLAIN_CELERY, "always", 1),
         (3, {"celery_app_settings": {"redis_transport": "kombu"}}, "always", 1),
         (3, {"celery_producer_settings": {"confirm_replicas": 0}}, "always", 1),

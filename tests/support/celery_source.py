@@ -14,14 +14,14 @@ PLUGINS = ["celery", "click", "order", "rerunfailures", "subtests", "timeout"]
 TOOLS = ["pytest", *(f"pytest-{name}" for name in PLUGINS), "django", "pydantic", "sqlalchemy"]
 
 
-def install(folder: Path = FOLDER) -> Path:
-    """Return the Python of an environment with the runtime package. The tests of the Celery in it are copied to `folder`."""
+def install(folder: Path = FOLDER, *pins: str) -> Path:
+    """Return the Python of an environment with the runtime package and `pins`. The tests of the Celery in it are copied to `folder`."""
     python = folder / "venv/bin/python"
     if not python.exists():
         subprocess.run([sys.executable, "-m", "venv", folder / "venv"], check=True)
     pip = [python, "-m", "pip", "--quiet", "--disable-pip-version-check"]
     runtime = REPOSITORY / "runtime"
-    subprocess.run([*pip, "install", "--constraint", runtime / "constraints.txt", runtime, *TOOLS], check=True)
+    subprocess.run([*pip, "install", "--constraint", runtime / "constraints.txt", runtime, *TOOLS, *pins], check=True)
     version = subprocess.check_output([python, "-c", "import celery; print(celery.__version__)"], text=True).strip()
     source = folder / f"celery-{version}"
     if not source.exists():

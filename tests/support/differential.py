@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import json
 import os
+import re
 import subprocess
 import sys
 import tomllib
@@ -25,7 +26,6 @@ from support.sites import Site
 
 FOLDER = REPOSITORY / "runtime/tests/parity"
 DIFFERENCES = tomllib.loads((FOLDER / "differences.toml").read_text())["difference"]
-TIMEOUT = 400
 
 
 @dataclass(frozen=True)
@@ -43,6 +43,8 @@ class Scenario:
     as_producer: bool = False
     #: Pinned packages that both sides get for this scenario alone. They take precedence over the tests' own.
     requirements: tuple[str, ...] = ()
+    #: Seconds that each side may take.
+    timeout: int = 400
 
     @classmethod
     def all(cls) -> list[Scenario]:
@@ -107,6 +109,31 @@ def compare(scenario: str, broker: str, plain: dict, runtime: dict, differences:
     return rows
 
 
+def compare_case(case: dict, plain: dict, runtime: dict, differences: list[dict] = DIFFERENCES) -> list[Row]:
+    """Return one row for each observation of a generated case that differs. An observation that is missing is False."""
+    rules = [
+        (difference["subject"], rule)
+        for difference in differences
+        for rule in difference.get("generated", ())
+        if all(case[name] in values for name, values in rule["when"].items())
+    ]
+    rows = []
+    for name in plain | runtime:
+        values = plain.get(name, False), runtime.get(name, False)
+        if matches(*values):
+            continue
+        subjects = [subject for subject, rule in rules if _declares(rule, name, plain, runtime)]
+        rows.append(Row(name, *values, f"declared: {subjects[0]}" if subjects else "UNDECLARED"))
+    return rows
+
+
+def _declares(rule: dict, name: str, plain: dict, runtime: dict) -> bool:
+    """Return whether plain Celery shows a rule's fault, and the runtime has the rule's value for an observation."""
+    has_fault = all(re.search(pattern, json.dumps(plain.get(key, False))) for key, pattern in rule.get("plain", {}).items())
+    pattern = rule["runtime"].get(name)
+    return has_fault and pattern is not None and bool(re.fullmatch(pattern, json.dumps(runtime.get(name, False))))
+
+
 def observe(scenario: Scenario, folder: Path, environment: dict[str, str]) -> dict[str, Any]:
     variables = os.environ | environment | {"PROBE_FOLDER": str(folder), "PYTHONUNBUFFERED": "1", "C_FORCE_ROOT": "1"}
     command = [sys.executable, "-m", "probe", scenario.name]
@@ -114,7 +141,7 @@ def observe(scenario: Scenario, folder: Path, environment: dict[str, str]) -> di
     with output.open("wb") as log, subprocess.Popen(command, env=variables, cwd=folder, stdout=log, stderr=log) as process:
         try:
             with suppress(subprocess.TimeoutExpired):
-                process.wait(TIMEOUT)
+                process.wait(scenario.timeout)
         finally:
             process.terminate()
             # Python ignores the resulting SystemExit if the scenario hangs in a finalizer.
@@ -141,8 +168,11 @@ def install(requirements: tuple[str, ...], folder: Path) -> None:
     subprocess.run([*command, *requirements, *same], check=True)
 
 
-def run(scenario: Scenario, broker: str, site: Site, redis_url: str, request: pytest.FixtureRequest) -> list[Row]:
-    """Run both sides at once, so that they see the same load. The runtime logs in as the restricted users that the roles create."""
+def observe_both(scenario: Scenario, broker: str, site: Site, redis_url: str, request: pytest.FixtureRequest) -> list[dict[str, Any]]:
+    """Return the observations on plain Celery and on the runtime, which logs in as the restricted users that the roles create.
+
+    Both sides run at once, so that they see the same load.
+    """
     application = f"{scenario.name}:app"
     path = f"{FOLDER}:{site.folder}/packages"
     if scenario.requirements:
@@ -173,12 +203,12 @@ def run(scenario: Scenario, broker: str, site: Site, redis_url: str, request: py
         checked = pool.submit(site.run, "python", "-m", "celery_platform.cli", "check")
         observations = [side.result() for side in sides]
         checked.result()
-    return compare(scenario.name, broker, *observations)
+    return observations
 
 
 def assert_parity(scenario: Scenario, broker: str, site: Site, redis_url: str, request: pytest.FixtureRequest) -> None:
     """Fail on an undeclared difference. `pytest -rP` shows the whole table."""
-    rows = run(scenario, broker, site, redis_url, request)
+    rows = compare(scenario.name, broker, *observe_both(scenario, broker, site, redis_url, request))
     print(f"{scenario.name} on {broker}: observation | verdict | plain Celery | runtime", *rows, sep="\n")
     assert rows
     assert not (failed := [str(row) for row in rows if not row.passes]), "\n".join(failed)

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from ..formats import recovery_rules as rules
-from ..formats.layout import DELAY_PROBES, LANE, PAUSE_PREFIX, SET_ASIDE_QUEUE
+from ..formats.layout import DELAY_PROBES, LANE, OUTCOMES, PAUSE_PREFIX, SET_ASIDE_QUEUE
 from ..rabbitmq import programs
 from ..rabbitmq.cli import Rabbit, RabbitError
 from ..rabbitmq.erlang import script
@@ -65,8 +65,8 @@ def read(rabbit: Rabbit, vhost: str, queues: Sequence[str], unread: Counter[str]
         programs.EACH_READY,
         programs.SAVE_TASKS,
         VHost=vhost,
-        Names=[*DELAY_QUEUES, *queues, SET_ASIDE_QUEUE],
-        Read=[*DELAY_QUEUES, SET_ASIDE_QUEUE],
+        Names=[*DELAY_QUEUES, *queues, OUTCOMES, SET_ASIDE_QUEUE],
+        Read=[*DELAY_QUEUES, OUTCOMES, SET_ASIDE_QUEUE],
         OnlyIDs=int(only_ids),
         PausePrefix=PAUSE_PREFIX,
         LanePattern=f"^{LANE.pattern}$",
@@ -85,7 +85,8 @@ def read(rabbit: Rabbit, vhost: str, queues: Sequence[str], unread: Counter[str]
                     raise RabbitError(f"the queue {name} of the vhost {vhost} is not running (state: {state})")
                 unread[name] += int(count)
             elif tag == "message" and (task := _task(fields)).queue not in DELAY_PROBES.values():
-                yield task
+                # Workers store an outcome from any queue.
+                yield task._replace(queue=queues[0]) if task.queue == OUTCOMES else task
         if node.wait():
             errors.seek(0)
             raise RabbitError(f"rabbitmqctl eval on {rabbit.node}: {errors.read(500).strip()}")

@@ -154,7 +154,7 @@ class RedisSurvey:
             self._count(application, unread, size, limit, partial(self._indexed_page, prefix + index, prefix + key, describe))
 
         # In the order in which a task moves, so that a moving task is not missed.
-        for queue in sorted(queues):
+        for queue in (*sorted(queues), layout.OUTCOMES):
             self._count_timed(application, Item(items.SCHEDULED, queue), most)
             for priority in layout.PRIORITIES:
                 self._count_list(application, Item(items.QUEUED, queue, priority=priority), prefix + layout.list_key(queue, priority), most)

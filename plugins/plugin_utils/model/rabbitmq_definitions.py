@@ -168,16 +168,18 @@ def _permissions(vhosts: Sequence[Vhost], users: Sequence[Login], earlier: bool)
     """
     for vhost in vhosts:
         queues = [queue.replace(".", "[.]") for queue in vhost.queues]
+        read_from = [*queues, layout.OUTCOMES]
         entrances = [*queues, f"celery_delayed_{DELAY_LEVELS - 1}"]
         sent_to = [*(TASKS + name for name in entrances), layout.EVENTS, layout.BROADCAST_EXCHANGE, *(entrances if earlier else [])]
         letters = [LETTER_EXCHANGE, *([layout.DEAD_LETTERS] if earlier else [])]
         controls = [layout.PAUSE_EXCHANGE, layout.REVOKE_EXCHANGE]
+        controls.append(TASKS + layout.OUTCOMES)
         revokes = [layout.REVOKE_EXCHANGE] if vhost.producers_may_revoke else []
         rights = {
             "worker": (
                 _any_of([LANES, *TEMPORARY]),
                 _any_of([*sent_to, *letters, *controls, layout.PERIODIC_EVENTS, layout.HELD_EXCHANGE, LANES, *TEMPORARY]),
-                _any_of([*queues, PAUSES, layout.REVOKES, "held:.+", *KEPT, *EVENT_EXCHANGES, layout.BROADCAST_EXCHANGE, *TEMPORARY]),
+                _any_of([*read_from, PAUSES, layout.REVOKES, "held:.+", *KEPT, *EVENT_EXCHANGES, layout.BROADCAST_EXCHANGE, *TEMPORARY]),
             ),
             "producer": (_any_of([MAILBOX, REPLIES]), _any_of([*sent_to, *revokes, MAILBOX, REPLIES]), _any_of([REPLIES])),
             "monitoring": (_any_of(WATCHED), _any_of(WATCHED), _any_of([*EVENT_EXCHANGES, *WATCHED])),
@@ -227,7 +229,7 @@ def _exchange(vhost: Vhost, name: str, kind: str) -> Entry:
 
 def _exchanges(vhost: Vhost) -> Iterator[Entry]:
     for name in (
-        *(TASKS + queue for queue in vhost.queues),
+        *(TASKS + queue for queue in (*vhost.queues, layout.OUTCOMES)),
         LETTER_EXCHANGE,
         layout.BROADCAST_EXCHANGE,
         layout.PAUSE_EXCHANGE,
@@ -253,6 +255,7 @@ def _queues(vhost: Vhost) -> Iterator[Entry]:
         yield queue(name, {})
         # It holds a message while the queue is paused (_brokers/pauses/rabbitmq_store.py).
         yield queue(layout.PAUSE_PREFIX + name, BROWSED)
+    yield queue(layout.OUTCOMES, {})
     yield queue(layout.HELD_INDEX, BROWSED)
     yield queue(layout.REVOKES, layout.REVOKE_ARGUMENTS)
     for name in KEPT:
@@ -286,6 +289,7 @@ def _bindings(vhost: Vhost) -> Iterator[Entry]:
         yield _binding(vhost, layout.PAUSE_EXCHANGE, name, layout.PAUSE_PREFIX + name)
         # With kombu's `#.` in place of the delay, tasks for `mail.eu` would also reach `eu`.
         yield _binding(vhost, _delayed(-1), any_delay + name, name)
+    yield _binding(vhost, TASKS + layout.OUTCOMES, layout.OUTCOMES, layout.OUTCOMES)
     yield _binding(vhost, layout.HELD_EXCHANGE, layout.HELD_INDEX, layout.HELD_INDEX)
     yield _binding(vhost, layout.REVOKE_EXCHANGE, layout.REVOKES, layout.REVOKES)
     for name in KEPT:

@@ -221,9 +221,7 @@ class Redis(Section):
 
     @derived
     def default_appendfsync(self) -> str:
-        if self.holds_tasks and not self._replica_confirms_each_task():
-            return "always"
-        return "everysec"
+        return "everysec" if self._replica_confirms_each_task() else "always"
 
     def _replica_confirms_each_task(self) -> bool:
         if not self.replicated or self.has_own_celery_clients or self.settings.number("redis_min_replicas_to_write") < 1:

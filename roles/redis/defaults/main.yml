@@ -66,8 +66,8 @@ redis_allow_lockout: false
 # Additional systemd units that must start before Redis, the cache and Sentinel, and stop after them. An example is a VPN that provides
 # `redis_address`.
 redis_after: []
-# How often Redis flushes the append-only file to disk. Defaults to `always`, so that a power cut loses no accepted task. Defaults to
-# `everysec` if a replica confirms each task, or if Redis holds no tasks. Choices: always, everysec.
+# How often Redis flushes the append-only file to disk. Defaults to `always`, so that a power cut loses no accepted task and no count of a
+# chord. Defaults to `everysec` if a replica confirms each. Choices: always, everysec.
 redis_appendfsync: "{{ __redis.default_appendfsync }}"
 # Number of replicas that must be connected for the master to accept writes. Defaults to half of the replicas, rounded down, and to at least
 # one if Redis holds tasks. With three hosts, writes then continue after one host fails, and an isolated master refuses writes. With two

@@ -154,8 +154,8 @@ argument_specs:
         default: []
       redis_appendfsync:
         description: >-
-          How often Redis flushes the append-only file to disk. Defaults to C(always), so that a power cut loses no accepted task. Defaults
-          to C(everysec) if a replica confirms each task, or if Redis holds no tasks.
+          How often Redis flushes the append-only file to disk. Defaults to C(always), so that a power cut loses no accepted task and no
+          count of a chord. Defaults to C(everysec) if a replica confirms each.
         type: str
         choices: [always, everysec]
       redis_min_replicas_to_write:

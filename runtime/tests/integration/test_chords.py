@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import re
+import signal
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import redis
@@ -12,7 +14,10 @@ from celery.app.task import Context
 from celery.canvas import Signature
 
 from celery_platform._compat import extensions
+from celery_platform._results import chords
 from celery_platform._results.redis_chords import ChordBackend
+from celery_platform._results.retries import is_outage
+from support.sentinels import Servers
 from support.sites import Site, cli, wait_for
 from support.targets import only_in_test_all
 
@@ -169,12 +174,12 @@ def test_body_becomes_a_dead_letter_if_the_chord_has_lost_its_results(site, redi
     site.run("python", "-c", FORGET_RESULT)
 
     cli(site, "dead-letters", "replay", "--all", "--yes")
-    wait_for("the body's dead letter", lambda: site.log().count("its chord cannot complete") == 2, why=site.log)
+    wait_for("the body's dead letter", lambda: "its chord cannot complete" in site.log(), why=site.log)
 
     assert letters(site) == {"body": "chord-incomplete"}
     assert "Send the chord again" in cli(site, "dead-letters", "show", "body").stdout
     assert "Send the chord again" in cli(site, "dead-letters", "replay", "body", status=1).stderr
-    assert lines(site, "reports") == []
+    assert (lines(site, "reports"), len(lines(site, "errbacks"))) == ([], 1)
 
 
 SEND_CHAIN_AS_BODY = """
@@ -241,6 +246,8 @@ def test_repeated_run_is_counted_once_and_sends_a_body_that_its_first_run_lost(s
     app = site.producer()
     backend = extensions.subclass(type(app.backend), [ChordBackend])(app=app, url=f"{redis_url}/1")
     backend._chord_zset = is_ordered
+    body = signature("report")
+    backend.apply_chord(("header", []), body)
     backend.set_chord_size("header", 2)
     sent = []
 
@@ -250,7 +257,7 @@ def test_repeated_run_is_counted_once_and_sends_a_body_that_its_first_run_lost(s
             raise SystemExit
 
     def finish(task_id, result):
-        request = Context(id=task_id, group="header", group_index="AB".index(task_id), chord=signature("report"))
+        request = Context(id=task_id, group="header", group_index="AB".index(task_id), chord=body)
         backend.on_chord_part_return(request, "SUCCESS", result)
 
     monkeypatch.setattr(Signature, "delay", send)
@@ -263,3 +270,98 @@ def test_repeated_run_is_counted_once_and_sends_a_body_that_its_first_run_lost(s
         finish(task_id, "existed")
 
     assert sent == [["created", "created too"]] * 2
+
+
+@pytest.fixture
+def chord_backend(site, redis_url, monkeypatch):
+    """Return a function that creates a backend for a URL, with a chord of two tasks. Its attribute `events` lists the chord's effects."""
+    site.write(EXPORTS)
+    site.set(broker_url=f"{redis_url}/0", key_prefix="shop:", result_expires="100")
+
+    def create(url):
+        site.set(result_backend=url)
+        app = site.producer()
+        backend = extensions.subclass(type(app.backend), [ChordBackend])(app=app, url=url)
+        backend.events, backend.body = [], signature("report", task_id="body", app=app)
+        monkeypatch.setattr(Signature, "delay", lambda _, results: backend.events.append(results))
+        monkeypatch.setattr(chords, "fail", lambda *_: backend.events.append("failure"))
+        monkeypatch.setattr(chords, "_store_dead_letter", lambda *_: backend.events.append("letter"))
+        backend.apply_chord(("header", []), backend.body)
+        return backend
+
+    return create
+
+
+def finish(backend, task_id, state="SUCCESS"):
+    request = Context(id=task_id, group="header", group_index="AB".index(task_id), chord=backend.body)
+    backend.on_chord_part_return(request, state, task_id if state == "SUCCESS" else KeyError())
+
+
+@pytest.mark.parametrize("state", ["FAILURE", "REVOKED"])
+def test_results_of_a_failed_chord_expire_and_a_later_replay_leaves_a_dead_letter(chord_backend, redis_url, state):
+    backend, server = chord_backend(f"{redis_url}/1"), redis.Redis.from_url(f"{redis_url}/1")
+    backend.set_chord_size("header", 2)
+    finish(backend, "A", state)
+    assert min(map(server.ttl, server.keys("*"))) > 100
+    finish(backend, "B", state)
+    finish(backend, "A")
+
+    expiring = [key for key in server.keys("*") if 0 <= server.ttl(key) <= 100]
+    assert [server.get(key) for key in server.keys("*") if key not in expiring] == [b"failed"]
+    server.delete(*expiring)
+    finish(backend, "B")
+    finish(backend, "B")
+    assert backend.events == ["failure", "letter"]
+    assert [server.get(key) for key in server.keys("*")] == [b"done"]
+
+
+def test_only_the_sender_sets_the_size_of_a_chord(chord_backend, redis_url):
+    backend = chord_backend(f"{redis_url}/1")
+    with ThreadPoolExecutor() as worker:
+        worker.submit(backend.set_chord_size, "header", 1).result()
+    finish(backend, "A")
+    for size in (2, 1):
+        backend.set_chord_size("header", size)
+    finish(backend, "A")
+    finish(backend, "B")
+
+    assert backend.events == [["A", "B"]]
+
+
+@pytest.mark.promise("The Redis result backend fails over")
+def test_count_is_repeated_unless_a_replica_has_it(chord_backend, tmp_path):
+    with Servers(tmp_path) as servers:
+        master = servers.redis()
+        replica = servers.running[servers.redis(replica_of=master)]
+        backend = chord_backend(f"redis://127.0.0.1:{master}/1")
+        backend.set_chord_size("header", 2)
+        finish(backend, "A")
+        replica.send_signal(signal.SIGSTOP)
+        with pytest.raises(redis.TimeoutError) as unconfirmed:
+            finish(backend, "B")
+        assert (is_outage(backend, unconfirmed.value), backend.events) == (True, [])
+
+        replica.send_signal(signal.SIGCONT)
+        finish(backend, "B")
+    assert backend.events == [["A", "B"]]
+
+
+SEND_IGNORED_IN_NESTED_HEADER = """
+from celery_platform.worker import app
+from celery import chord, group
+first, second, third, other = (app.signature("part", [number], immutable=True, ignore_result=True) for number in range(4))
+result = chord([other, first | group(second, third.set(ignore_result=False))], app.signature("body", kwargs={"name": "results"})).delay()
+"""
+
+
+def test_nested_header_needs_no_stored_results_and_prolongs_none(site, redis_url):
+    site.write(SHOP)
+    site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1", key_prefix="shop:", result_expires="400")
+    site.run("python", "-c", SEND_IGNORED_IN_NESTED_HEADER)
+
+    with site.worker("--concurrency=1", "--without-mingle"):
+        wait_for("the body", lambda: lines(site, "results"), why=site.log)
+
+    server = redis.Redis.from_url(f"{redis_url}/1")
+    assert lines(site, "results") == ["[3, [1, 2]]"]
+    assert all(0 < server.ttl(key) <= 400 for key in server.keys("*"))

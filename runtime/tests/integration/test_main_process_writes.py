@@ -87,6 +87,13 @@ def charge():
         time.sleep(0.05)
     raise ValueError("already charged")
 
+@app.task(name="die_then_fail")
+def die_then_fail():
+    if not os.path.exists("died"):
+        open("died", "w").close()
+        die()
+    raise ValueError("the file is damaged")
+
 @app.task(name="tracked", track_started=True)
 def tracked():
     pass
@@ -149,11 +156,8 @@ class Shop:
 
     def wait_for_postponed_outcomes(self):
         def is_empty():
-            tasks = json.loads(cli(self.site, "scheduled", "list", "--json").stdout)
             log = self.site.log()
-            return not tasks and len(re.findall(r"store_outcome\[.*\] received", log)) == len(
-                re.findall(r"store_outcome\[.*\] succeeded", log)
-            )
+            return log.count("waits in the broker") == len(re.findall(r"store_outcome\[.*\] succeeded", log))
 
         wait_for("the postponed outcomes", is_empty, why=self.site.log)
 
@@ -306,21 +310,10 @@ app.send_task("crash_early", link_error=touch.si().set(task_id="errback"))
 
 
 @pytest.mark.slow
-def test_postponed_state_does_not_replace_a_success(shop):
-    with shop.worker():
-        with shop.outage():
-            shop.cause("expired", "first")
-            shop.wait_for_log("waits in the broker")
-        shop.wait_for_postponed_outcomes()
-
-    assert shop.states()["first"] == "SUCCESS"
-
-
-@pytest.mark.slow
 def test_postponed_state_replaces_only_older_states(shop):
     newer = ["FAILURE", "SUCCESS"]
     with shop.worker() as worker:
-        shop.site.run("python", "-c", STORE, "older:STARTED")
+        shop.site.run("python", "-c", STORE, "older:SUCCESS")
         with shop.outage():
             for id in ("older", *newer):
                 shop.cause("expired", id)
@@ -411,3 +404,8 @@ def test_state_only_moves_forward(shop):
         # A later use of the same ID has its own outcome.
         shop.app.send_task("parse", [2], task_id="charge")
         shop.wait_for_states({"charge": "FAILURE"})
+
+        # So it has if its message is redelivered.
+        shop.app.send_task("die_then_fail", task_id="first", link_error=errback)
+        shop.wait_for_states({"first": "FAILURE"})
+        shop.wait_for_file("errback")

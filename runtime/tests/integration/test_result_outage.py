@@ -113,3 +113,37 @@ def test_cancelled_task_is_reported_although_its_state_cannot_be_stored(site: Si
 
     assert "was cancelled, but the result backend did not store" in cli(site, "revoke", "later").stdout
     assert json.loads(cli(site, "scheduled", "list", "--json").stdout) == []
+
+
+@pytest.mark.parametrize("port", ["redis", "rabbitmq"], indirect=True)
+@pytest.mark.promise("Outcomes wait for the result backend")
+def test_waiting_outcomes_neither_occupy_the_pool_nor_wait_for_a_pause(site: Site, port: int, tmp_path: Path) -> None:
+    app = site.producer()
+    app.backend.on_task_call = lambda *_: None
+    names = [f"task-{number}" for number in range(100)]
+    with site.worker("--without-mingle"):
+        for name in names:
+            app.send_task("shop.run", [name], task_id=name)
+        wait_for("all runs", lambda: site.log().count("waits in the broker") == len(names), why=site.log)
+        wait_for("two attempts", lambda: site.log().count("] ignored") >= 2, why=site.log)
+        cli(site, "pause", "default")
+        wait_for("the pause", lambda: "Queue default is paused" in site.log(), why=site.log)
+        assert site.log().count("] ignored") < len(names) / 2
+
+        with lasting_redis(port, tmp_path):
+            wait_for("the states", lambda: all(app.backend.get_state(name) == "SUCCESS" for name in names), why=site.log)
+    assert (site.folder / "runs").read_text().split() == names
+
+
+@pytest.mark.parametrize("port", ["redis", "rabbitmq"], indirect=True)
+def test_outcome_that_waits_too_long_becomes_a_dead_letter_for_a_replay(site: Site, port: int, tmp_path: Path) -> None:
+    site.write(APPLICATION + "from celery_platform._results import storing; storing.MAX_WAIT = 2")
+    app = site.producer()
+    app.backend.on_task_call = lambda *_: None
+    with site.worker("--without-mingle"):
+        app.send_task("shop.run", ["returns"], task_id="returns")
+        wait_for("the dead letter", lambda: "stored as a dead letter" in site.log(), why=site.log)
+        with lasting_redis(port, tmp_path):
+            cli(site, "dead-letters", "replay", "--all", "--yes")
+            wait_for("the state", lambda: app.backend.get_state("returns") == "SUCCESS", why=site.log)
+    assert (site.folder / "runs").read_text().split() == ["returns"]

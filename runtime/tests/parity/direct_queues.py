@@ -24,3 +24,4 @@ def run():
             yield name, outcome(where.apply_async(queue=worker_direct(f"{name}@probe")))
             yield f"{name}, with retries", outcome(where.apply_async((2,), queue=worker_direct(f"{name}@probe")))
         yield "by name", outcome(where.apply_async(queue="first@probe.dq2"))
+        yield "by exchange", outcome(where.apply_async((1,), exchange="C.dq2", routing_key="second@probe"))

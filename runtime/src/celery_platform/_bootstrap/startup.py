@@ -11,7 +11,7 @@ from celery_platform._brokers.redis import transport as redis_transport
 from celery_platform._compat import backports, mailbox
 from celery_platform._control import revoke_dating, revoke_sending
 from celery_platform._execution import coroutines
-from celery_platform._results import chords, database_chords, redis_backend, redis_chords, reuse
+from celery_platform._results import chords, database_chords, polled_chords, redis_backend, redis_chords, reuse
 from celery_platform._serialization import encryption, other_serializers
 from celery_platform.settings import Settings
 
@@ -44,9 +44,11 @@ def install_client(app: Celery, settings: Settings) -> None:
     revoke_dating.install_sender(app)
     other_serializers.install(app, settings)
     encryption.install(app, settings)
-    chords.install(app, settings)
     redis_chords.install()
     database_chords.install()
+    polled_chords.install()
+    # After the three kinds of counting, which it feeds.
+    chords.install(app, settings)
     redis_backend.install()
     reuse.install(app)
     if settings.coalesce:

@@ -23,6 +23,7 @@ from celery_platform._execution import (
     holding,
     interruptions,
     keepalive,
+    outcome_queue,
     pausing,
     prefork,
     shared_memory,
@@ -125,6 +126,7 @@ def _install_execution(app: Celery, settings: Settings) -> None:
     unstored.install()
     ordering.install()
     storing.install(app)
+    outcome_queue.install(app, settings)
     continuations.install(app)
     started.install(app, settings)
     # After started, so that the first task of a thread does not wait for the backend to store STARTED.

@@ -8,6 +8,8 @@ from collections.abc import Container, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
 from celery.app import routes
+from celery.exceptions import QueueNotFound
+from celery.utils.nodenames import WORKER_DIRECT_EXCHANGE
 from kombu.entity import Exchange, Queue
 
 from celery_platform._brokers import broadcast
@@ -71,7 +73,9 @@ def publish_exchanges(settings: Settings) -> dict[str, str]:
     Celery gives an exchange the same name as its queue. Permission to publish to the exchange and to read the queue would then also allow
     binding and unbinding them, because RabbitMQ requires nothing more. The result is empty if the application declares its own exchanges.
     """
-    names = () if settings.declare_queues else (*(queue.name for queue in settings.queues), level_name(MAX_LEVEL), DEAD_LETTERS)
+    if settings.declare_queues:
+        return {}
+    names = (*(queue.name for queue in settings.queues), level_name(MAX_LEVEL), DEAD_LETTERS, layout.OUTCOMES)
     return {name: _publish_exchange(name) for name in names}
 
 
@@ -104,6 +108,8 @@ class Router:
         route = {key: value for key, value in app_route.items() if key not in ADDRESS}
         targets = self._targets(name, options, app_route)
         queue = targets[0]
+        if queue.endswith(DIRECT_SUFFIX) and not self.knows(queue):
+            raise QueueNotFound(f"The deployment's RabbitMQ has no queue for a single worker, such as {queue}. {DECLARE}")
         if not self.knows(queue) and not options.get("queue"):
             if (name, queue) not in self._warned:
                 self._warned.add((name, queue))
@@ -120,7 +126,8 @@ class Router:
         if queue in self.broadcasts:
             return route | broadcast.route(queue)
         # The queue is always named: without it, Celery 5.7.0 fails on every countdown with quorum queues.
-        return self._common | route | {"queue": declared_queue(queue, self.settings) if self._is_direct(queue) else queue}
+        is_unlisted = self._is_direct(queue) or queue == layout.OUTCOMES
+        return self._common | route | {"queue": declared_queue(queue, self.settings) if is_unlisted else queue}
 
     def _configured_route(self, name: str) -> Route:
         return next((route for pattern, route in self.settings.routes.items() if fnmatch.fnmatchcase(name, pattern)), Route())
@@ -228,9 +235,9 @@ def addressed_queue(options: Mapping[str, Any], names: Container[str]) -> str | 
     """
     key = DELAY_PREFIX.sub("", options.get("routing_key") or "")
     exchange = name_of(options.get("exchange"))
-    return (
-        key
-        if (key in names or key.endswith(DIRECT_SUFFIX))
-        and exchange in (None, "", key, _publish_exchange(key), CELERY_DELAYED_DELIVERY_EXCHANGE)
-        else None
-    )
+    if exchange == WORKER_DIRECT_EXCHANGE.name and key:
+        return key + DIRECT_SUFFIX
+    is_queue = key in names or key.endswith(DIRECT_SUFFIX)
+    if is_queue and exchange in (None, "", key, _publish_exchange(key), CELERY_DELAYED_DELIVERY_EXCHANGE):
+        return key
+    return None

@@ -11,8 +11,8 @@ A task passes through these modules, whose paths are relative to `celery_platfor
    chooses among them.
 6. Run. In the pool, `_compat/tracer.py` runs the layers around the task's body, from the outside in: `_resilience/retries.py`,
    `_resilience/runs.py`, `_execution/exits.py` and `_execution/coroutines.py`.
-7. Store the result. `_results/conditional.py` writes to Redis. `_results/storing.py` orders the states, and handles an
-   outage.
+7. Store the result. `_results/conditional.py` writes to Redis. `_results/storing.py` orders the states, and postpones
+   them during an outage. `_execution/outcome_queue.py` brings them back.
 8. Settle. `_execution/verdicts.py` records the outcome, which `_core/outcomes.py` defines. `_dead_letters` stores a failed task before
    the request acknowledges its message.
 """

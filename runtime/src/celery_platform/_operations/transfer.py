@@ -17,6 +17,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from amqp.exceptions import NotFound
 from celery import Celery
 from celery.utils.time import maybe_iso8601, maybe_make_aware
 from kombu.entity import Queue
@@ -30,7 +31,7 @@ from celery_platform._brokers.redis import scheduling
 from celery_platform._brokers.redis import transport as redis_transport
 from celery_platform._compat.delayed_delivery import DELAY_PREFIX, MAX_NUMBER_OF_BITS_TO_USE, level_name
 from celery_platform._compat.queue_counts import verified_counts
-from celery_platform._core.layout import DELAY_PROBES, PRIORITIES
+from celery_platform._core.layout import DELAY_PROBES, OUTCOMES, PRIORITIES
 from celery_platform._core.messages import storable
 from celery_platform._core.outcomes import REJECTED
 from celery_platform._core.urls import parse_nodes
@@ -171,6 +172,10 @@ def waiting_messages(source: Celery, settings: Settings, unfinished: list[str]) 
             delayed = [Queue(level_name(level)) for level in reversed(range(MAX_NUMBER_OF_BITS_TO_USE))]
             with connection.channel() as channel:
                 lanes = [lane for lane in held.list_lanes(channel) if held.length(channel, lane, verify=True)]
+        # Workers store an outcome from any queue. A broker of version 0.10.0 lacks this queue.
+        with suppress(NotFound):
+            for batch in _batches(connection, OUTCOMES, settings, unfinished):
+                yield [(settings.default_queue, message) for message in batch]
         for lane in lanes:
             for batch in _batches(connection, held.name_of(lane), settings, unfinished):
                 yield [(lane.queue, message) for message in batch]

@@ -8,16 +8,17 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from celery import Celery, chord, group, maybe_signature, states
 from celery.app.task import Context
 from celery.backends.base import Backend
 from celery.canvas import Signature, _chain
-from celery.exceptions import ChordError
-from celery.result import GroupResult, allow_join_result
+from celery.exceptions import ChordError, TaskRevokedError
+from celery.result import AsyncResult, GroupResult, ResultSet, allow_join_result
 
+from celery_platform._compat import extensions
 from celery_platform._core.outcomes import CHORD_INCOMPLETE
 from celery_platform._results.retries import is_outage
 from celery_platform.settings import Settings
@@ -28,8 +29,75 @@ _SETTINGS = "_celery_platform_chord_settings"
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Give an application's chords the settings of the dead letter store."""
+    """Make an application's chords end if a header task cannot be reached. Call this after the backends' own extensions."""
     vars(app)[_SETTINGS] = settings
+    extensions.add("backend", _EndingBackend)
+
+
+def waiting_time(backend: Backend) -> int:
+    """Return the seconds for which a chord waits for its next header task, or 0 for ever."""
+    return int(Backend.prepare_expires(backend, backend.app.conf.get("result_chord_expires"), int) or 0)
+
+
+def replay_time(backend: Backend) -> int:
+    """Return the seconds for which a failed task can be replayed."""
+    return int(getattr(vars(backend.app).get(_SETTINGS), "dead_letters_expire", Settings.dead_letters_expire))
+
+
+class _EndingBackend(extensions.Wrapper):
+    """Counts the header tasks that will never be sent, because an earlier step has ended. Celery does so only for a chain's failure."""
+
+    def mark_as_failure(self, task_id: str, exc: Any, *args: Any, request: Any = None, **options: Any) -> None:
+        super().mark_as_failure(task_id, exc, *args, request=request, **options)
+        steps = [step for step in getattr(request, "chain", None) or () if step.get("subtask_type")]
+        self._end_steps(steps, states.FAILURE, exc)
+
+    def mark_as_revoked(self, task_id: str, reason: Any = "", *args: Any, request: Any = None, **options: Any) -> None:
+        super().mark_as_revoked(task_id, reason, *args, request=request, **options)
+        self._end_steps(getattr(request, "chain", None) or [], states.REVOKED, TaskRevokedError(reason))
+
+    def chord_error_from_stack(self, callback: Signature, exc: Any = None) -> Any:
+        failure = super().chord_error_from_stack(callback, exc)
+        self._end_steps([callback, *(callback.options.get("chain") or ())], states.FAILURE, exc)
+        return failure
+
+    def on_chord_part_return(self, request: Context, *args: Any, **options: Any) -> None:
+        # Celery would count a group or a chord as one task, under an ID that no replay has.
+        if not getattr(request, "subtask_type", None):
+            super().on_chord_part_return(request, *args, **options)
+
+    def _end_steps(self, steps: list[Any], state: str, error: Exception) -> None:
+        for step in steps:
+            if not step["options"].get("chord"):
+                continue
+            for task in _last_tasks(maybe_signature(step, app=self.app)):
+                place = step["options"] | task.options
+                request = Context(id=task.id, group=place.get("group_id"), group_index=place.get("group_index"), chord=place["chord"])
+                super().mark_as_failure(task.id, error, request=request, state=state)
+
+
+def _last_tasks(step: Signature) -> Iterator[Signature]:
+    """Yield the tasks whose results make up the result of a step."""
+    if isinstance(step, chord):
+        parts = [step.body]
+    elif isinstance(step, _chain):
+        parts = step.tasks[-1:]
+    elif isinstance(step, group):
+        parts = step.tasks
+    else:
+        yield step
+        return
+    for part in parts:
+        yield from _last_tasks(maybe_signature(part, app=step.app))
+
+
+def members_of(result: AsyncResult | ResultSet) -> Iterator[AsyncResult]:
+    """Yield the results of a header's tasks, also those in nested groups."""
+    if isinstance(result, ResultSet):
+        for member in result.results:
+            yield from members_of(member)
+    else:
+        yield result
 
 
 def body_of(backend: Backend, request: Context) -> Signature:
@@ -74,14 +142,14 @@ def send_body(backend: Backend, request: Context, results: Callable[[], list[Any
     """
     body = body_of(backend, request)
     if has_failed and isinstance(body, group) and hasattr(backend, "_handle_group_chord_error"):
-        abandon(backend, request, "Celery revoked the tasks of the body when the chord failed")
+        abandon(backend, request, has_failed, "Celery revoked the tasks of the body when the chord failed")
         return
     try:
         body.delay(results())
     except Exception as error:
         if is_outage(backend, error):
             raise
-        abandon(backend, request, f"Callback error: {error!r}")
+        abandon(backend, request, has_failed, f"Callback error: {error!r}")
 
 
 def fail(backend: Backend, request: Context, error: ChordError) -> None:
@@ -98,9 +166,10 @@ def fail(backend: Backend, request: Context, error: ChordError) -> None:
         backend.chord_error_from_stack(body, error)
 
 
-def abandon(backend: Backend, request: Context, cause: str) -> None:
-    """Fail a chord that no replay can complete, and store a dead letter for its body."""
-    if body_state(backend, request) not in states.READY_STATES:
+def abandon(backend: Backend, request: Context, has_failed: bool, cause: str = "") -> None:
+    """Store a dead letter for the body of a chord that no replay can complete. Fail the chord, unless that has happened."""
+    cause = cause or f"chord {request.group} no longer has the results of all its header tasks"
+    if not has_failed:
         fail(backend, request, ChordError(cause))
     _store_dead_letter(backend.app, body_of(backend, request), request, cause)
 
@@ -130,7 +199,7 @@ def _store_dead_letter(app: Celery, body: Signature, request: Context, cause: st
         reason=CHORD_INCOMPLETE,
         original=original,
         exception=ChordError.__name__,
-        message=f"{cause}. Send the chord again.",
+        message=f"{cause}. Send the chord again, unless its body has run.",
         traceback=None,
         runs=0,
         retries=0,

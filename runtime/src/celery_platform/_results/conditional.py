@@ -16,6 +16,7 @@ from typing import Any
 from celery import Celery, signals, states
 from celery.backends.redis import RedisBackend
 from celery.exceptions import BackendStoreError
+from kombu.exceptions import EncodeError
 from kombu.utils.encoding import bytes_to_str
 from redis import Redis, exceptions
 from redis.sentinel import MasterNotFoundError
@@ -92,7 +93,11 @@ class ConditionalBackend(RedisBackend):
     def _store_result(self, task_id: str, result: Any, state: str, traceback: Any = None, request: Any = None, **options: Any) -> Any:
         if not self._uses_script():
             return super()._store_result(task_id, result, state, traceback, request=request, **options)
-        key, value = self.get_key_for_task(task_id), self._encode_state(task_id, result, state, traceback, request)
+        try:
+            key, value = self.get_key_for_task(task_id), self._encode_state(task_id, result, state, traceback, request)
+        except EncodeError:
+            # Celery raises this only if no success is stored yet.
+            return super()._store_result(task_id, result, state, traceback, request=request, **options)
         # Celery 5.7 added `failure_expires`.
         expires = (getattr(self, "failure_expires", self.expires) if state == states.FAILURE else self.expires) or 0
         is_small = len(value) <= MAX_SIZE

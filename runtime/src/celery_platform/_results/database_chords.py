@@ -1,46 +1,55 @@
-"""Makes chords in the result backends `django-db` and SQLAlchemy survive repeated runs, and lets a replay complete a failed chord.
+"""Makes chords in the result backend `django-db` survive repeated runs, and lets a replay complete a failed chord.
 
 django-celery-results counts runs down to zero, and then deletes its counter whether or not all tasks have finished. Here the counter only
-says when to look at the tasks' states. SQLAlchemy's backend already polls these states, in the task `celery.chord_unlock`.
+says when to look at the tasks' states, and exists until the chord has completed or cannot complete. Its table has two more kinds of rows,
+whose count is the hour of their creation:
 
-The header of a failed chord is saved as a group, which expires with the results. The replayed task that completes the header deletes that
-group and sends the body, in one transaction.
+- A finished task of a running chord has a row with its ID. The clean-up keeps its result, and a missing result is known to be lost.
+- A failed chord has a row instead. It holds the ID of the task that reports the failure, until that is done.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+import copy
+import time
+import uuid
+from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from celery import current_task, states
+from celery import states
 from celery.app.task import Context
 from celery.exceptions import ChordError
-from celery.result import AsyncResult, GroupResult, ResultSet, result_from_tuple
+from celery.result import GroupResult
 
 from celery_platform._compat import extensions
+from celery_platform._legacy import failed_chords
 from celery_platform._results import chords
+from celery_platform._results.decisions import Header, Step, chord_step
 
 DJANGO_MODULE = "django_celery_results.backends.database"
-UNLOCK_TASK = "celery.chord_unlock"
+#: These follow the header's ID in the names of the rows.
+FINISHED, FAILED = ".finished.", ".failed"
 
 
 def install() -> None:
-    """Extend the database result backends of this process. Other backends are not affected."""
+    """Extend the `django-db` backends of this process. Other backends are not affected."""
     extensions.add("backend", _DatabaseChords)
 
 
-def _failed_header_id(group_id: str) -> str:
-    return f"{group_id}.failed"
+def _hour(seconds_ago: float = 0) -> int:
+    return int((time.time() - seconds_ago) // 3600)
 
 
-def _tasks_of(result: AsyncResult | ResultSet) -> Iterator[AsyncResult]:
-    if isinstance(result, ResultSet):
-        for member in result.results:
-            yield from _tasks_of(member)
-    else:
-        yield result
+def _chords_of(rows: Any) -> set[str]:
+    return {name.partition(FINISHED)[0].removesuffix(FAILED) for name in rows.values_list("group_id", flat=True)}
+
+
+def _table(model: Any) -> Any:
+    from django.db import router
+
+    return model._default_manager.db_manager(router.db_for_write(model))
 
 
 class _DatabaseChords(extensions.Wrapper):
@@ -50,108 +59,117 @@ class _DatabaseChords(extensions.Wrapper):
         return bool(super().on_chord_part_return.__module__ == DJANGO_MODULE)
 
     @property
-    def _polls_with_sqlalchemy(self) -> bool:
-        return hasattr(self, "taskset_cls")
-
-    def apply_chord(self, header_result_args: Any, *args: Any, **kwargs: Any) -> Any:
-        if not self._counts_with_django:
-            return super().apply_chord(header_result_args, *args, **kwargs)
-        from django.db import IntegrityError, transaction
-
-        # A repeated run of the task before a chord sends the chord again, possibly at the same moment. The first counter stays.
-        with suppress(IntegrityError), transaction.atomic(using=self._chord_counters(header_result_args[0]).db):
-            return super().apply_chord(header_result_args, *args, **kwargs)
-        return None
-
-    def on_chord_part_return(self, request: Context, state: str, *args: Any, **kwargs: Any) -> Any:
-        if not (request.group and request.id):
-            return super().on_chord_part_return(request, state, *args, **kwargs)
-        if self._counts_with_django:
-            if not self._count_chord_run(request):
-                self._review_failed_chord(request, state)
-            return None
-        if self._polls_with_sqlalchemy and state == states.SUCCESS:
-            self._review_failed_chord(request, state)
-        return super().on_chord_part_return(request, state, *args, **kwargs)
-
-    def chord_error_from_stack(self, *args: Any, **kwargs: Any) -> Any:
-        if self._polls_with_sqlalchemy and current_task and current_task.name == UNLOCK_TASK:
-            unlock = current_task.request
-            members = [result_from_tuple(member, app=self.app) for member in unlock.kwargs["result"]]
-            self._save_failed_header(unlock.args[0], members)
-        return super().chord_error_from_stack(*args, **kwargs)
-
-    def _chord_counters(self, group_id: str) -> Any:
-        from django.db import router
+    def _chord_rows(self) -> Any:
         from django_celery_results.models import ChordCounter
 
-        return ChordCounter.objects.using(router.db_for_write(ChordCounter)).filter(group_id=group_id)
+        return _table(ChordCounter)
 
-    def _count_chord_run(self, request: Context) -> bool:
-        """Count a run, and send the body if all header tasks have succeeded. Return False if the chord has failed or has no counter."""
-        from django.db import models, transaction
+    def apply_chord(self, header_result_args: Any, body: Any, **kwargs: Any) -> Any:
+        if not self._counts_with_django:
+            return super().apply_chord(header_result_args, body, **kwargs)
+        from django.db import IntegrityError, transaction
 
-        counters = self._chord_counters(request.group)
-        with transaction.atomic(using=counters.db):
-            # The update locks the counter until the transaction ends, also in SQLite.
-            if not counters.update(count=models.F("count") - 1):
+        group_id, rows = header_result_args[0], self._chord_rows
+        # Django would count a nested group as one task.
+        sized = copy.copy(body)
+        sized["chord_size"] = len(list(chords.members_of(self.app.GroupResult(*header_result_args))))
+        # A repeated run of the task before a chord sends the chord again, possibly at the same moment. The first counter stays.
+        with suppress(IntegrityError), transaction.atomic(using=rows.db):
+            if rows.filter(group_id=group_id + FAILED).exists():
+                self._delete_chord(group_id)
+            return super().apply_chord(header_result_args, sized, **kwargs)
+        return None
+
+    def on_chord_part_return(self, request: Context, *args: Any, **kwargs: Any) -> Any:
+        if not (request.group and request.id and self._counts_with_django):
+            return super().on_chord_part_return(request, *args, **kwargs)
+        from django.db import transaction
+
+        with transaction.atomic(using=self._chord_rows.db):
+            report = self._look_at_header(request) if self._count_run(request) else None
+        # Errbacks are the application's code, and must not run in that transaction.
+        return report and report()
+
+    def _count_run(self, request: Context) -> bool:
+        """Count a run, and return whether it may be the last. The counter stays locked until the transaction ends, also in SQLite."""
+        from django.db.models import F
+
+        rows = self._chord_rows
+        counter = rows.filter(group_id=request.group)
+        is_last = not counter.filter(count__gt=1).update(count=F("count") - 1)
+        if is_last and not counter.update(count=1):
+            if not failed_chords.reopen(self, rows, request.group):
                 return False
-            if counters.filter(count__gt=0).exists():
-                return True
-            header = counters.get().group_result(app=self.app)
-            unfinished = sum(not member.ready() for member in header.results)
-            if unfinished:
-                counters.update(count=unfinished)
-                return True
-            counters.delete()
-            if header.successful():
-                chords.send_body(self, request, partial(chords.joined, self, header))
-                return True
-            self._save_failed_header(request.group, header.results)
-            return False
+            self._record_failure(request.group)
+        name = request.group + FINISHED + uuid.uuid5(uuid.NAMESPACE_OID, request.id).hex
+        rows.bulk_create([rows.model(group_id=name, sub_tasks=request.id, count=_hour())], ignore_conflicts=True)
+        return is_last
 
-    def _save_failed_header(self, group_id: str, members: list[Any]) -> None:
-        header = self.app.GroupResult(_failed_header_id(group_id), members)
-        if self.restore_group(header.id, cache=False) is None:
-            self.save_group(header.id, header)
+    def _look_at_header(self, request: Context) -> Callable[[], None] | None:
+        """Send the body, or record why it must wait. Return a function that reports a failure, if there is one to report."""
+        rows = self._chord_rows
+        counter = rows.filter(group_id=request.group)
+        header = counter.get().group_result(app=self.app)
+        reporter = rows.filter(group_id=request.group + FAILED).values_list("sub_tasks", flat=True).first()
+        has_failed = reporter not in (None, request.id)
+        tally, failed = self._tally(header, has_failed)
+        step = chord_step(tally, has_failed)
+        if step is Step.FAIL:
+            self._record_failure(request.group, reporter=request.id)
+            return partial(self._report_failure, request, failed[0])
+        if step is Step.ABANDON:
+            return partial(self._report_loss, request, has_failed)
+        if step is Step.SEND:
+            self._delete_chord(request.group)
+            chords.send_body(self, request, partial(chords.joined, self, header), has_failed)
+        elif not reporter:
+            # After the failure, each failed task is awaited again.
+            counter.update(count=tally.unfinished + (tally.failed if has_failed else 0))
+        return None
 
-    def _review_failed_chord(self, request: Context, state: str) -> None:
-        """Report, complete or abandon the task's chord, if it has failed."""
-        header: GroupResult | None = self.restore_group(_failed_header_id(request.group), cache=False)
-        if header is None:
-            if state == states.SUCCESS and self._has_lost_header(request):
-                chords.abandon(self, request, f"chord {request.group} no longer has the results of its other header tasks")
+    def _report_failure(self, request: Context, culprit: str) -> None:
+        chords.fail(self, request, ChordError(f"Dependency {culprit} raised {self.get_result(culprit)!r}"))
+        self._chord_rows.filter(group_id=request.group + FAILED).update(sub_tasks="")
+
+    def _report_loss(self, request: Context, has_failed: bool) -> None:
+        chords.abandon(self, request, has_failed)
+        self._delete_chord(request.group)
+
+    def _tally(self, header: GroupResult, has_failed: bool) -> tuple[Header, list[str]]:
+        ids = [member.id for member in chords.members_of(header)]
+        stored = dict(_table(self.TaskModel).filter(task_id__in=ids).values_list("task_id", "status"))
+        finished = set(ids if has_failed else self._finished_rows(header.id).values_list("sub_tasks", flat=True))
+        failed = [id for id in ids if stored.get(id) in states.PROPAGATE_STATES]
+        unready = [id for id in ids if stored.get(id) not in states.READY_STATES]
+        # A finished task with an unready state runs again.
+        lost = [id for id in unready if id in finished and id not in stored]
+        return Header(len(unready) - len(lost), len(failed), len(lost)), failed
+
+    def _finished_rows(self, group_id: str) -> Any:
+        return self._chord_rows.filter(group_id__startswith=group_id + FINISHED)
+
+    def _record_failure(self, group_id: str, reporter: str = "") -> None:
+        self._chord_rows.get_or_create(group_id=group_id + FAILED, defaults={"sub_tasks": reporter, "count": _hour()})
+        self._finished_rows(group_id).delete()
+
+    def _delete_chord(self, group_id: str) -> None:
+        (self._chord_rows.filter(group_id__in=[group_id, group_id + FAILED]) | self._finished_rows(group_id)).delete()
+
+    def cleanup(self) -> None:
+        """Delete the expired results, except those that a running chord needs, and the chords that no task can reach any more."""
+        if not self._counts_with_django:
+            super().cleanup()
             return
-        tasks = list(_tasks_of(header))
-        failed = [task for task in tasks if task.state in states.PROPAGATE_STATES]
-        if header.successful():
-            with self._deleting_group(header.id) as is_deleted:
-                if is_deleted:
-                    chords.send_body(self, request, partial(chords.joined, self, header), has_failed=True)
-        elif any(task.state == states.PENDING for task in tasks):
-            chords.abandon(self, request, f"chord {request.group} no longer has the results of its other header tasks")
-        elif failed and chords.body_state(self, request) not in states.READY_STATES:
-            chords.fail(self, request, ChordError(f"Dependency {failed[0].id} raised {failed[0].result!r}"))
-
-    def _has_lost_header(self, request: Context) -> bool:
-        """Return whether a replayed task's chord has ended without running its body."""
-        if not chords.is_replayed(request):
-            return False
-        body_state = chords.body_state(self, request)
-        # Without a counter, a pending body may belong to a chord that is still waiting.
-        return bool(body_state == states.FAILURE or (body_state == states.PENDING and self._counts_with_django))
-
-    @contextmanager
-    def _deleting_group(self, group_id: str) -> Iterator[bool]:
-        """Delete a saved group in a transaction that ends with the block. Yield whether it existed."""
-        if self._counts_with_django:
-            from django.db import router, transaction
-
-            database = router.db_for_write(self.GroupModel)
-            with transaction.atomic(using=database):
-                deleted, _ = self.GroupModel._default_manager.using(database).filter(group_id=group_id).delete()
-                yield bool(deleted)
-        else:
-            with self.ResultSession() as session:
-                yield bool(session.query(self.taskset_cls).filter(self.taskset_cls.taskset_id == group_id).delete())
-                session.commit()
+        failures = self._chord_rows.filter(group_id__endswith=FAILED)
+        finishes = self._chord_rows.filter(group_id__contains=FINISHED)
+        waiting, replay = chords.waiting_time(self) or time.time(), chords.replay_time(self)
+        for group_id in _chords_of(failures) & _chords_of(finishes):
+            self._finished_rows(group_id).delete()
+        for group_id in _chords_of(failures.filter(count__lt=_hour(replay)) | finishes.filter(count__lt=_hour(waiting + replay))):
+            self._delete_chord(group_id)
+        needed = finishes.filter(count__gte=_hour(waiting))
+        if not (self.expires and needed.exists()):
+            super().cleanup()
+            return
+        _table(self.TaskModel).get_all_expired(self.expires).exclude(task_id__in=needed.values("sub_tasks")).delete()
+        _table(self.GroupModel).delete_expired(self.expires)

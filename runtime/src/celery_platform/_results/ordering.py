@@ -1,7 +1,4 @@
-"""Orders the states of a task, so that its stored state only moves forward.
-
-A success ranks above a failure or a revocation, and these rank above all other states. A run never replaces a state of a higher rank that
-another run has stored meanwhile. An earlier use of the same task ID does not count.
+"""Tells the states of a task's other runs from those of the run itself, and from an earlier use of its ID. See `decisions.storing`.
 
 Celery sends a retry before it stores RETRY, so the next run can finish first. Here RETRY is stored before the retry is sent.
 """
@@ -17,22 +14,26 @@ import traceback
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from typing import Any
+from weakref import WeakValueDictionary
 
 from celery import Task, signals, states
+from celery._state import get_current_task
 from celery.app import trace
 from celery.backends.base import Backend
 from celery.exceptions import Retry
 
 from celery_platform._core import patches
-from celery_platform._results.retries import is_outage, no_retries
+from celery_platform._core.revoke_rules import CREATED_HEADER
+from celery_platform._results.retries import no_retries
 
 logger = logging.getLogger("celery_platform.deliveries")
 
-#: The attribute of a request with the Unix time at which its run began.
-BEGAN = "_celery_platform_began"
+#: The attribute of a running request with the Unix time from which stored states belong to other runs.
+SINCE = "_celery_platform_since"
 #: The attribute of a request whose RETRY state has been stored.
 RETRY_STORED = "_celery_platform_retry_stored"
-RANKS = {states.FAILURE: 1, states.REVOKED: 1, states.SUCCESS: 2}
+#: The requests of this process by ID, for a state that a task reports from a thread of its own.
+_requests: WeakValueDictionary[str, Any] = WeakValueDictionary()
 
 
 def install() -> None:
@@ -45,46 +46,42 @@ def install() -> None:
     signals.task_prerun.connect(_record_beginning, weak=False)
 
 
-def _record_beginning(task: Task, **_: object) -> None:
-    setattr(task.request, BEGAN, time.time())
+def _record_beginning(task: Task, task_id: str, **_: object) -> None:
+    request = _requests[task_id] = task.request
+    setattr(request, SINCE, _earliest_run(request))
 
 
-def began(request: object) -> float:
-    """Return the Unix time from which stored states belong to the request's task, or 0 if all do."""
+def _earliest_run(request: object) -> float:
+    """Return the Unix time before which no run of a message has ended. Only a redelivered message has had an earlier run."""
     delivery = getattr(request, "delivery_info", None) or {}
-    if delivery.get("redelivered"):
+    properties = getattr(request, "properties", None) or {}
+    sent = properties.get(CREATED_HEADER) if delivery.get("redelivered") else None
+    return sent if isinstance(sent, float) else time.time()
+
+
+def record_own_state(task_id: str, state: str) -> None:
+    """Record that this process has stored a state. If a running task has reported it, the task's outcome replaces it."""
+    task = get_current_task()
+    request = task.request if task else _requests.get(task_id)
+    if request is None or request.id != task_id:
+        return
+    setattr(request, RETRY_STORED, False)
+    if state in states.READY_STATES:
+        setattr(request, SINCE, time.time())
+
+
+def since(request: object, state: str) -> float:
+    """Return the Unix time from which stored states belong to other runs than the one with this outcome."""
+    if request is None:
+        # A revoke by ID refers to any run.
         return 0
-    return getattr(request, BEGAN, 0)
+    if hasattr(request, SINCE):
+        return float(getattr(request, SINCE))
+    # The main process does not know which states a killed run has reported.
+    return time.time() if state == states.FAILURE else _earliest_run(request)
 
 
-def later_state(backend: Backend, task_id: str, state: str, since: float, due: float | None = None) -> str | None:
-    """Return the stored state if `state` must not replace it.
-
-    `since` is the result of `began`. `due` is the Unix time of a state that is stored late: among states of one rank, the newer stays.
-    """
-    if not backend.persistent:
-        # The backend `rpc` would consume the client's reply.
-        return None
-    try:
-        stored = backend.get_task_meta(task_id, cache=False)
-    except Exception as error:
-        if is_outage(backend, error):
-            raise
-        # Results are disabled, or the stored state is unreadable.
-        return None
-    status = str(stored["status"])
-    if status == states.PENDING:
-        return None
-    stored_at = _stored_at(backend, stored)
-    stored_rank, rank = RANKS.get(status, 0), RANKS.get(state, 0)
-    if stored_rank > rank and stored_at >= since:
-        return status
-    if stored_rank == rank and due is not None and stored_at > due:
-        return status
-    return None
-
-
-def _stored_at(backend: Backend, stored: Mapping[str, Any]) -> float:
+def stored_at(backend: Backend, stored: Mapping[str, Any]) -> float:
     """Return the Unix time of a stored state, or 0 if the backend has none."""
     moment = stored.get("date_done")
     if not moment:
@@ -97,9 +94,13 @@ def _stored_at(backend: Backend, stored: Mapping[str, Any]) -> float:
     return float(moment.timestamp())
 
 
-def ignores_result(task: Task) -> bool:
-    """Return whether Celery stores no result for the task's current run."""
-    # Older versions of Celery disregard a call's `ignore_result` option here.
+def ignores_success(task: Task) -> bool:
+    """Return whether Celery stores no state if the task's current run succeeds."""
+    return bool(task.request.ignore_result) or _ignores_errors(task)
+
+
+def _ignores_errors(task: Task) -> bool:
+    # For errors, older versions of Celery disregard a call's `ignore_result` option.
     resolve = getattr(trace, "get_actual_ignore_result", None)
     return bool(resolve(task, task.request) if resolve else task.ignore_result)
 
@@ -122,7 +123,6 @@ def _storing_state_first(retry: Callable[..., Any]) -> Callable[..., Any]:
             return send()
         request = self.request
         reason = Retry(exc=exc, when=eta or countdown)
-        # The state must not delay the retry. During an outage, it waits in the broker.
         with no_retries():
             self.backend.mark_as_retry(request.id, exc, _traceback_of(reason), request=request)
         setattr(request, RETRY_STORED, True)
@@ -141,12 +141,12 @@ def _storing_state_first(retry: Callable[..., Any]) -> Callable[..., Any]:
 def _stores_retry(task: Task, max_retries: int | None) -> bool:
     """Return whether `Task.retry` will send a message, and Celery would store RETRY afterwards."""
     request = task.request
-    if request.called_directly or request.is_eager or not hasattr(request, BEGAN):
+    if request.called_directly or request.is_eager or not hasattr(request, SINCE):
         return False
     limit = task.max_retries if max_retries is None else max_retries
     if limit is not None and request.retries >= limit:
         return False
-    return not ignores_result(task) or bool(task.store_errors_even_if_ignored)
+    return not _ignores_errors(task) or bool(task.store_errors_even_if_ignored)
 
 
 def _can_store_now(backend: Backend) -> bool:

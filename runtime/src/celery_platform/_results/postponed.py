@@ -1,4 +1,4 @@
-"""An outcome that waits in the broker while the result backend is unavailable, as a task with a countdown."""
+"""An outcome that waits in the broker while the result backend is unavailable, as a task in a queue of its own."""
 
 from __future__ import annotations
 
@@ -7,23 +7,24 @@ import time
 from dataclasses import dataclass, field
 from typing import Any
 
-from celery import Celery, states
+from celery import states
 from celery.app.task import Context
 from celery.backends.base import Backend
 from celery.result import result_from_tuple
+from kombu.entity import Queue
 from kombu.exceptions import EncodeError
 from kombu.utils.encoding import ensure_bytes
 
 from celery_platform._core.constants import STORE_OUTCOME
+from celery_platform._core.layout import OUTCOMES
 from celery_platform._results import ordering
 from celery_platform._serialization.keyring import RESULT, bound_to
 
-#: The least and the most seconds between two attempts to store an outcome.
-MIN_DELAY, MAX_DELAY = 2, 60
 #: The attributes of a request that result backends, chords and errbacks read.
 REQUEST_FIELDS = (
     *("id", "task", "argsrepr", "kwargsrepr", "retries", "hostname", "delivery_info", "ignore_result", "periodic_task_name"),
-    *("root_id", "parent_id", "correlation_id", "group", "group_index", "chord", "chain", "errbacks", "stamps", "stamped_headers"),
+    *("root_id", "parent_id", "correlation_id", "reply_to", "group", "group_index", "chord", "chain", "errbacks"),
+    *("stamps", "stamped_headers"),
 )
 #: Further attributes, into which a task may have put values that cannot be serialized.
 OPTIONAL_FIELDS = ("args", "kwargs", "headers", "meta")
@@ -36,9 +37,10 @@ class Outcome:
     Attributes:
         value: The result, the exception, or the reason of a revocation.
         options: The call's other arguments.
-        since: See `ordering.began`.
+        since: See `ordering.since`.
         due: The Unix time of the call.
         is_late: Whether the outcome has waited in the broker.
+        called: The errbacks that an earlier attempt has called, each as a task ID and an index.
     """
 
     state: str
@@ -49,11 +51,18 @@ class Outcome:
     since: float = 0
     due: float = field(default_factory=time.time)
     is_late: bool = False
+    called: list[str] = field(default_factory=list)
+
+    @property
+    def needs_backend(self) -> bool:
+        """Whether there is a state to store, or a chord to count."""
+        is_ignored = self.state == states.SUCCESS and getattr(self.request, "ignore_result", False)
+        return bool((self.options.get("store_result", True) and not is_ignored) or getattr(self.request, "chord", None))
 
     @classmethod
     def of(cls, state: str, task_id: str, value: Any, request: Any, **options: Any) -> Outcome:
         """Return the outcome of a call that is made now."""
-        return cls(state, task_id, value, request, options, since=ordering.began(request))
+        return cls(state, task_id, value, request, options, since=ordering.since(request, state))
 
     @classmethod
     def received(cls, backend: Backend, document: dict[str, Any]) -> Outcome:
@@ -67,10 +76,11 @@ class Outcome:
             request = Context(document["request"])
             for child in document["children"]:
                 request.children.append(result_from_tuple(child, app=backend.app))
-        return cls(document["state"], document["id"], value, request, document["options"], document["since"], document["due"], is_late=True)
+        progress = {name: document[name] for name in ("since", "due", "called") if name in document}
+        return cls(document["state"], document["id"], value, request, document["options"], is_late=True, **progress)
 
     def postpone(self, backend: Backend) -> None:
-        """Send the outcome to a worker of this worker's queues. Raises the errors of `send_task`."""
+        """Send the outcome to the back of the queue of outcomes. Raises the errors of `send_task`."""
         try:
             self._send(backend, (*REQUEST_FIELDS, *OPTIONAL_FIELDS))
         except EncodeError:
@@ -91,25 +101,8 @@ class Outcome:
             "options": self.options,
             "since": self.since,
             "due": self.due,
+            "called": self.called,
         }
-        # The longer an outage has lasted, the less often it is probed.
-        delay = min(MAX_DELAY, max(MIN_DELAY, (time.time() - self.due) / 60))
-        backend.app.send_task(
-            STORE_OUTCOME,
-            [document],
-            queue=_own_queue(backend.app, self.request),
-            countdown=delay,
-            ignore_result=True,
-            add_to_parent=False,
-            # Logs and events must not show the task's arguments and result.
-            argsrepr=repr((self.task_id, self.state)),
-        )
-
-
-def _own_queue(app: Celery, request: Any) -> str:
-    """Return a queue that this worker reads, if possible the request's."""
-    queues = [name for name, queue in app.amqp.queues.consume_from.items() if queue.exchange.type != "fanout" and not queue.auto_delete]
-    delivery = getattr(request, "delivery_info", None) or {}
-    if delivery.get("routing_key") in queues:
-        return str(delivery["routing_key"])
-    return str(queues[0] if queues else app.conf.task_default_queue)
+        # Logs and events must not show the task's arguments and result.
+        shown = repr((self.task_id, self.state))
+        backend.app.send_task(STORE_OUTCOME, [document], queue=Queue(OUTCOMES), ignore_result=True, add_to_parent=False, argsrepr=shown)

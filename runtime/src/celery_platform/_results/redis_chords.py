@@ -8,37 +8,44 @@
 
 The keys keep Celery's format, so workers without this module can share a chord. Each finished header task restarts their expiry,
 `result_chord_expires`. If no task finished before the expiry, it is detected only when one finishes MAX_SEND_TIME after another.
+After a failure, the keys expire with the results, and only the claim remains.
 """
 
 from __future__ import annotations
 
+import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 from typing import Any, NamedTuple
+from weakref import WeakValueDictionary
 
 from celery import states
 from celery.app.task import Context
 from celery.backends.redis import RedisBackend
 from celery.exceptions import ChordError
-from celery.result import GroupResult
+from celery.result import GroupResult, ResultSet
 from kombu.exceptions import OperationalError
 from kombu.utils.encoding import bytes_to_str
 
+from celery_platform._brokers.redis import changes
 from celery_platform._brokers.redis.lua import Script
 from celery_platform._compat import extensions
 from celery_platform._core import patching, task_signals
 from celery_platform._results import chords
+from celery_platform._results.decisions import Header, Step, chord_step
 from celery_platform._results.retries import is_outage
 
-COUNT_PART = Script("count_part")
+COUNT_PART, SIZE_CHORD = Script("count_part"), Script("size_chord")
 #: Seconds that publishing a chord may take. Celery stores its size only when the last header task is sent.
 MAX_SEND_TIME = 600
 #: Lifetime of the time of the first finish, as a multiple of `chord_expires`.
 FIRST_FINISH_FACTOR = 12
 #: The fewest seconds for which an ended chord ignores repeated runs. It does so for as long as results are kept.
 LEAST_DONE_TIME = 300
+#: The body of each chord that is being sent, by the sending thread and the header's ID.
+_sending: WeakValueDictionary[tuple[int, str], Any] = WeakValueDictionary()
 
 
 class _Keys(NamedTuple):
@@ -67,30 +74,26 @@ def install() -> None:
 class ChordBackend(RedisBackend):
     """Counts each header task once, and keeps a failed chord until a replay completes it."""
 
-    def apply_chord(self, header_result_args: tuple[str, Any], *args: Any, **kwargs: Any) -> Any:
+    def apply_chord(self, header_result_args: tuple[str, Any], body: Any, **kwargs: Any) -> Any:
         """Prepare a chord. Raises OperationalError if Redis is unreachable."""
         keys = self._keys_of_chord(header_result_args[0])
+        _sending[threading.get_ident(), header_result_args[0]] = body
+        body._header_size = 0
         with _requiring_redis(self, "The chord was not sent"):
             # A frozen chord can be sent again. This is also the only use of Redis before the last header task is sent.
             self.ensure(self.client.delete, (keys.claim,))
-            return super().apply_chord(header_result_args, *args, **kwargs)
+            return super().apply_chord(header_result_args, body, **kwargs)
 
     @task_signals.propagating
     def set_chord_size(self, group_id: str, chord_size: int) -> None:
         """Store the number of header tasks. Raises OperationalError if Redis is unreachable."""
+        # A group at the end of a header's chain reports its own size under the header's ID. Only the sender's total counts.
+        body = _sending.get((threading.get_ident(), group_id))
+        if body is None or chord_size < body._header_size:
+            return
+        body._header_size = chord_size
         keys = self._keys_of_chord(group_id)
-
-        def store() -> None:
-            lifetime = self._waiting_time or None
-            # A group at the end of a header's chain reports its own size under the header's ID.
-            if not self.client.set(keys.size, chord_size, ex=lifetime, nx=True) and int(self.client.get(keys.size) or 0) > chord_size:
-                return
-            with self.client.pipeline() as pipe:
-                pipe.set(keys.size, chord_size, ex=lifetime)
-                if self._nested_results_time:
-                    pipe.expire(keys.header, self._nested_results_time)
-                pipe.execute()
-
+        store = partial(changes.run_replicated, self.client, SIZE_CHORD, [keys.size, keys.header], chord_size, chords.waiting_time(self))
         with _requiring_redis(self, "Some of its header tasks may run, but its body will not"):
             self.ensure(store, ())
 
@@ -99,55 +102,47 @@ class ChordBackend(RedisBackend):
         if not (request.group and request.id):
             return
         keys = self._keys_of_chord(request.group)
+        index = "+inf" if request.group_index is None else request.group_index
         part = self.encode([1, request.id, state, self.encode_result(result, state)])
-        count = partial(self._count_part, keys, request, part, state in states.PROPAGATE_STATES)
-        status, number = count()
-        if status == "claimed" and number:
-            self._fail_chord(keys, request)
-            # A replay may have replaced the failures while this task had the claim.
-            status, number = count()
+        task = (request.id, index, part, int(state in states.PROPAGATE_STATES), int(bool(self._chord_zset)))
+        waiting = chords.waiting_time(self)
+        times = (waiting, waiting * FIRST_FINISH_FACTOR, time.time())
+        status, number = changes.run_replicated(self.client, COUNT_PART, keys, *task, *times)
+        status = bytes_to_str(status)
         if status == "waiting":
             return
         if status == "unsized":
-            self._abandon_if_lost(keys, request, state, first_finish=number)
+            self._abandon_if_lost(keys, request, first_finish=number)
+            return
+        has_failed = status != "claimed"
+        step = chord_step(Header(failed=number, lost=status == "lost"), has_failed)
+        if step is Step.FAIL:
+            self._fail_chord(keys, request)
+            # A replay may have replaced the failures while this task had the claim.
+            self.on_chord_part_return(request, state, result)
             return
         if status == "surplus":
-            chords.abandon(self, request, f"chord {request.group} has more results than header tasks")
+            chords.abandon(self, request, False, f"chord {request.group} has more results than header tasks")
+        elif step is Step.ABANDON:
+            chords.abandon(self, request, has_failed)
         else:
-            chords.send_body(self, request, partial(self._header_results, keys, request), has_failed=status == "resumed")
+            chords.send_body(self, request, partial(self._header_results, keys, request), has_failed)
         self._close_chord(keys)
-
-    @property
-    def _waiting_time(self) -> int:
-        """Seconds for which a chord waits for its next header task, or 0 for ever."""
-        return int(self.prepare_expires(self.app.conf.get("result_chord_expires"), int) or 0)
-
-    @property
-    def _nested_results_time(self) -> int:
-        """Seconds for which the results of a nested header are kept, or 0 if their expiry must stay as it is."""
-        if not (self._waiting_time and self.expires):
-            return 0
-        return max(self._waiting_time, int(self.expires))
 
     def _keys_of_chord(self, group_id: str) -> _Keys:
         suffixes = (".j", ".t", ".s", ".d", ".c", ".f", ".x", "")
         return _Keys(*(self.get_key_for_group(group_id, suffix) for suffix in suffixes))
 
-    def _count_part(self, keys: _Keys, request: Context, part: Any, has_failed: bool) -> tuple[str, int]:
-        index = "+inf" if request.group_index is None else request.group_index
-        task = (request.id, index, part, int(has_failed), int(bool(self._chord_zset)))
-        times = (self._waiting_time, self._nested_results_time, self._waiting_time * FIRST_FINISH_FACTOR, time.time())
-        status, number = COUNT_PART.run(self.client, [*keys, self.get_key_for_task(request.id)], *task, *times)
-        return bytes_to_str(status), int(number)
-
     def _header_results(self, keys: _Keys, request: Context) -> list[Any]:
         """Return the results of a finished header. Raises an exception if one of its tasks has failed."""
-        nested = GroupResult.restore(request.group, backend=self, app=self.app)
-        if nested is not None:
-            nested.on_ready()
-            return chords.joined(self, nested)
         read = self.client.zrange if self._chord_zset else self.client.lrange
-        return [self._unpack_chord_result(part, self.decode) for part in read(keys.results, 0, -1)]
+        parts = [self.decode(part) for part in read(keys.results, 0, -1)]
+        results = [self._unpack_chord_result(part, tuple) for part in parts]
+        saved = GroupResult.restore(request.group, backend=self, app=self.app)
+        if saved is None or not any(isinstance(member, ResultSet) for member in saved.results):
+            return results
+        # The tasks' own results may be ignored, expired, or from an earlier use of their IDs.
+        return list(_arranged(saved, {part[1]: result for part, result in zip(parts, results, strict=True)}))
 
     def _fail_chord(self, keys: _Keys, request: Context) -> None:
         try:
@@ -158,21 +153,26 @@ class ChordBackend(RedisBackend):
             if is_outage(self, error):
                 raise
             chords.fail(self, request, ChordError(f"Join error: {error!r}"))
-        self.client.set(keys.claim, "failed", ex=self._waiting_time or None)
+        with self.client.pipeline() as pipe:
+            pipe.set(keys.claim, "failed", ex=chords.replay_time(self))
+            pipe.delete(keys.first_finish)
+            if self.expires:
+                for key in (keys.results, keys.added, keys.size, keys.counted, keys.failures, keys.header):
+                    pipe.expire(key, self.expires)
+            pipe.execute()
 
-    def _abandon_if_lost(self, keys: _Keys, request: Context, state: str, first_finish: int) -> None:
-        """Abandon a chord without a size, unless it is still being sent."""
-        is_old = time.time() - first_finish > MAX_SEND_TIME + 1
-        body_state = chords.body_state(self, request)
-        if body_state == states.SUCCESS:
+    def _abandon_if_lost(self, keys: _Keys, request: Context, first_finish: int) -> None:
+        """End a chord without a size, unless it may still be being sent."""
+        has_expired = time.time() - first_finish > MAX_SEND_TIME + 1
+        if not (has_expired or chords.is_replayed(request)):
             return
-        if is_old:
-            body = chords.body_of(self, request)
-            cause = f"its header tasks finished over {self._waiting_time} s apart, so {body.task} will not run"
-            chords.abandon(self, request, f"chord {request.group} expired: {cause}")
-            self._close_chord(keys)
-        elif state == states.SUCCESS and (body_state == states.FAILURE or chords.is_replayed(request)):
-            chords.abandon(self, request, f"chord {request.group} no longer has the results of its other header tasks")
+        gap, body = chords.waiting_time(self), chords.body_of(self, request)
+        expiry = f"chord {request.group} expired: its header tasks finished over {gap} s apart, so {body.task} will not run"
+        body_state = chords.body_state(self, request)
+        if body_state != states.SUCCESS:
+            has_failed = not has_expired or body_state in states.READY_STATES
+            chords.abandon(self, request, has_failed, expiry if has_expired else "")
+        self._close_chord(keys)
 
     def _close_chord(self, keys: _Keys) -> None:
         with self.client.pipeline() as pipe:
@@ -181,6 +181,13 @@ class ChordBackend(RedisBackend):
             if self.expires:
                 pipe.expire(keys.header, self.expires)
             pipe.execute()
+
+
+def _arranged(member: Any, results: dict[str, Any]) -> Any:
+    """Return the results of a member, nested like its groups."""
+    if isinstance(member, ResultSet):
+        return [_arranged(inner, results) for inner in member.results]
+    return results[member.id]
 
 
 @contextmanager

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import functools
 import sys
-from collections.abc import Callable
-from contextlib import AbstractContextManager, suppress
+import time
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, suppress
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
 
@@ -30,6 +31,9 @@ RETRIES = {"always_retry": True, "max_retries": 20, "max_sleep_between_retries_m
 #: The errors of a server that accepts only reads: the SQLSTATE of PostgreSQL, and the error numbers of MySQL and MariaDB.
 READ_ONLY_SQLSTATE, READ_ONLY_NUMBERS = "25006", (1290, 1792, 1836)
 _retries_allowed = ContextVar("result_retries_allowed", default=True)
+_is_attempt = ContextVar("is_result_attempt", default=False)
+#: By the URL of each backend whose latest attempt has failed: the time (time.monotonic) until which this process makes no other.
+_paused_until: dict[str | None, float] = {}
 
 
 def install(app: Celery) -> None:
@@ -66,9 +70,33 @@ def no_retries() -> AbstractContextManager[None]:
     return assigned(_retries_allowed, False)
 
 
+@contextmanager
+def attempt(backend: Backend) -> Iterator[None]:
+    """Use a backend without waiting for the end of an outage. Failed attempts take at most a quarter of the process's time.
+
+    Raises:
+        OperationalError: at once, during the pause after a failed attempt.
+    """
+    started = time.monotonic()
+    if started < _paused_until.get(backend.url, 0):
+        raise OperationalError("The result backend is unavailable")
+    try:
+        with assigned(_is_attempt, True):
+            yield
+    except Exception as error:
+        # kombu's OperationalError concerns the broker.
+        if is_outage(backend, error) and not isinstance(error, OperationalError):
+            # The first failure may only reveal that the connection is from before a restart.
+            _paused_until[backend.url] = started + 4 * (time.monotonic() - started) if backend.url in _paused_until else 0
+        raise
+    _paused_until.pop(backend.url, None)
+
+
 def _should_retry(backend: Backend, is_safe_to_retry: Callable[[Exception], bool], error: Exception) -> bool:
     # In this order, because the first call also closes a useless connection.
-    return _is_unavailable(backend, is_safe_to_retry, error) and _retries_allowed.get()
+    if not (_is_unavailable(backend, is_safe_to_retry, error) and _retries_allowed.get()):
+        return False
+    return not (_is_attempt.get() and is_outage(backend, error))
 
 
 def _is_unavailable(backend: Backend, is_safe_to_retry: Callable[[Exception], bool], error: Exception) -> bool:

@@ -19,8 +19,8 @@ from celery_platform._compat import early_binding
 from celery_platform._core import task_signals
 from celery_platform._core.outcomes import REPLACED
 from celery_platform._results.conditional import ConditionalBackend
-from celery_platform._results.ordering import ignores_result
-from celery_platform._results.retries import no_retries
+from celery_platform._results.ordering import ignores_success
+from celery_platform._results.retries import attempt, no_retries
 from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.started")
@@ -42,12 +42,13 @@ def install(app: Celery, settings: Settings) -> None:
                 names.add(task.name)
 
     def store(task: Task, task_id: str, **_: object) -> None:
-        if task.name in names and not task.request.is_eager and not ignores_result(task):
+        if task.name in names and not task.request.is_eager and not ignores_success(task):
             _store_started(task, task_id)
 
     def withdraw(task: Task, task_id: str, state: str | None = None, retval: object = None, **_: object) -> None:
         # Celery stores no state for these outcomes. A replacement has the same ID, and may be storing its own state right now.
-        if state in (states.IGNORED, states.REJECTED) and task.request in _earlier and str(retval) != REPLACED:
+        is_unstored = state in (states.IGNORED, states.REJECTED) or ignores_success(task)
+        if is_unstored and task.request in _earlier and str(retval) != REPLACED:
             _restore_earlier(task, task_id)
 
     signals.worker_init.connect(take_over, weak=False)
@@ -57,22 +58,27 @@ def install(app: Celery, settings: Settings) -> None:
 
 def _store_started(task: Task, task_id: str) -> None:
     try:
-        backend, request = task.backend, task.request
-        if isinstance(backend, ConditionalBackend) and backend.store_first_state(task_id, _process(task), states.STARTED, request):
-            _earlier[request] = {"status": states.PENDING}
-            return
-        # Neither the read, unlike get_state(), nor the write is retried, so the task does not wait for a backend that is down.
-        earlier = backend._get_task_meta_for(task_id)
-        if earlier["status"] in states.ALL_STATES and earlier["status"] != states.SUCCESS:
-            with no_retries():
-                backend.store_result(task_id, _process(task), states.STARTED, request=request)
-            _earlier[request] = earlier
+        with attempt(task.backend):
+            _replace_earlier(task, task_id)
     except (AttributeError, NotImplementedError):
         logger.debug("The result backend of task %s does not store states", task.name)
     except Exception as error:
         # After a soft limit, the task does not run.
         task_signals.raise_recorded()
         logger.warning("Cannot store the STARTED state of task %s[%s]. Running it anyway: %s", task.name, task_id, type(error).__name__)
+
+
+def _replace_earlier(task: Task, task_id: str) -> None:
+    backend, request = task.backend, task.request
+    if isinstance(backend, ConditionalBackend) and backend.store_first_state(task_id, _process(task), states.STARTED, request):
+        _earlier[request] = {"status": states.PENDING}
+        return
+    # Neither the read, unlike get_state(), nor the write is retried, so the task does not wait for a backend that is down.
+    earlier = backend._get_task_meta_for(task_id)
+    if earlier["status"] in states.ALL_STATES and earlier["status"] != states.SUCCESS:
+        with no_retries():
+            backend.store_result(task_id, _process(task), states.STARTED, request=request)
+        _earlier[request] = earlier
 
 
 def _process(task: Task) -> dict[str, Any]:

@@ -9,32 +9,38 @@ outcomes of expired, revoked, killed and unknown tasks, cannot wait; it cannot s
 
 from __future__ import annotations
 
+import copy
 import logging
 import os
 import sys
 import time
 from contextlib import nullcontext, suppress
 from contextvars import ContextVar
+from traceback import walk_tb
 from typing import Any
 
 from celery import Celery, Task, signals, states
 from celery._state import get_current_task
 from celery.backends.base import Backend
-from celery.exceptions import BackendStoreError, SoftTimeLimitExceeded
+from celery.canvas import Signature
+from celery.exceptions import BackendStoreError, Ignore, SoftTimeLimitExceeded
 from kombu.exceptions import EncodeError
 
 from celery_platform._compat import extensions
 from celery_platform._core import patching
 from celery_platform._core.constants import PING, STORE_OUTCOME
 from celery_platform._core.context import assigned
-from celery_platform._results import ordering
+from celery_platform._results import decisions, ordering
+from celery_platform._results.decisions import Storing
 from celery_platform._results.postponed import Outcome
-from celery_platform._results.retries import close_django_connections, has_lost_database, is_outage, no_retries
+from celery_platform._results.retries import attempt, close_django_connections, has_lost_database, is_outage, no_retries
 
 logger = logging.getLogger("celery_platform.deliveries")
 
 #: Seconds after which an outcome stops waiting for the result backend, and becomes a dead letter.
 MAX_WAIT = 86400
+#: Seconds for which a run waits for the result backend if the broker refuses its outcome, for example for its size.
+MAX_WAIT_IN_RUN = 30
 #: Seconds between two attempts while both the result backend and the broker are unavailable.
 RETRY_INTERVAL = 1
 METHODS = {
@@ -45,8 +51,8 @@ METHODS = {
 }
 
 _main_pid: int | None = None
-#: Whether an outcome is being stored. The failure of a chord's body, for example, is a part of it.
-_is_storing = ContextVar("is_storing_outcome", default=False)
+#: The outcome that is being stored. The failure of a chord's body, for example, is a part of it.
+_current: ContextVar[Outcome | None] = ContextVar("outcome", default=None)
 
 
 def install(app: Celery) -> None:
@@ -55,7 +61,7 @@ def install(app: Celery) -> None:
     Raises:
         UnsupportedVersion: if Celery lacks a method that is overridden here.
     """
-    patching.require(Backend, "_sleep")
+    patching.require(Backend, "_sleep", "_call_task_errbacks")
     extensions.add("backend", _StoringBackend)
     signals.worker_init.connect(_claim_process, weak=False)
 
@@ -64,9 +70,9 @@ def install(app: Celery) -> None:
     def store_outcome(document: dict[str, Any]) -> None:
         task = app.tasks.get((document["request"] or {}).get("task"))
         backend = task.backend if task else app.backend
-        outcome = Outcome.received(backend, document)
-        with no_retries():
-            backend._store_or_postpone(outcome)
+        if not backend._store_or_postpone(Outcome.received(backend, document)):
+            # _execution/outcome_queue.py then waits before it takes the next outcome.
+            raise Ignore
 
 
 def _claim_process(**_: object) -> None:
@@ -85,23 +91,30 @@ def is_run(request: object) -> bool:
 
 
 class _StoringBackend(extensions.Wrapper):
-    #: Until when the main process postpones outcomes without an attempt (time.monotonic).
-    _unavailable_until = 0.0
+    def store_result(self, task_id: str, result: Any, state: str, *args: Any, **options: Any) -> Any:
+        stored = super().store_result(task_id, result, state, *args, **options)
+        ordering.record_own_state(task_id, state)
+        return stored
 
     def mark_as_done(self, task_id: str, result: Any, request: Any = None, store_result: bool = True, **options: Any) -> Any:
-        if _is_storing.get() or not is_run(request):
+        if _current.get() or not is_run(request):
             return super().mark_as_done(task_id, result, request, store_result, **options)
         try:
-            return self._store_or_postpone(Outcome(states.SUCCESS, task_id, result, request, {"store_result": store_result, **options}))
+            self._store_or_postpone(Outcome(states.SUCCESS, task_id, result, request, {"store_result": store_result, **options}))
         except EncodeError:
             # A value that cannot be serialized is an error of the task.
             raise
         except Exception as error:
             text = f"The task finished, but its result was not stored: {type(error).__name__}: {error}"
             raise BackendStoreError(text, state=states.SUCCESS, task_id=task_id) from error
+        return None
 
     def mark_as_failure(self, task_id: str, exc: Any, traceback: Any = None, request: Any = None, *args: Any, **options: Any) -> Any:
         options |= dict(zip(("store_result", "call_errbacks", "state"), args, strict=False))
+        if request and options.get("call_errbacks", True):
+            # Celery reports a hard time limit twice, and a failure again if `on_failure` raises.
+            options["call_errbacks"] = not getattr(request, "_has_called_errbacks", False)
+            request._has_called_errbacks = True
         # The retries are used up. During a second round, the hard time limit could kill a task that has finished.
         has_finished = isinstance(exc, BackendStoreError) and exc.state == states.SUCCESS
         with no_retries() if has_finished else nullcontext():
@@ -118,31 +131,29 @@ class _StoringBackend(extensions.Wrapper):
         return self._store_or_log(Outcome.of(states.REVOKED, task_id, reason, request, **options))
 
     def _store_or_log(self, outcome: Outcome) -> Any:
-        if _is_storing.get() or not (is_main_process() or is_run(outcome.request)):
+        if _current.get() or not (is_main_process() or is_run(outcome.request)):
             return self._mark_outcome(outcome, outcome.options)
         try:
-            return self._store_or_postpone(outcome)
+            self._store_or_postpone(outcome)
         except Exception as error:
             text = "Cannot store the %s state of task %.200r: %s: %s"
             logger.error(text, outcome.state, outcome.task_id, type(error).__name__, error, exc_info=not is_outage(self, error))
             if is_main_process():
                 # Nothing else closes the connections of the main process.
                 close_django_connections()
-            return None
+        return None
 
-    def _store_or_postpone(self, outcome: Outcome) -> None:
-        """Store an outcome, or leave it in the broker. Raises the backend's error if it is no outage, or if the broker refuses too."""
-        while True:
-            error = self._attempt_outcome(outcome)
-            if error is None:
-                return
-            is_test = getattr(outcome.request, "task", None) == PING
-            if is_test or time.time() - outcome.due > MAX_WAIT:
+    def _store_or_postpone(self, outcome: Outcome) -> bool:
+        """Return whether an outcome was stored, or left in the broker. Raises the backend's error if it is no outage, or neither worked."""
+        # The first attempt may only reveal that the connection is from before a restart.
+        while (error := self._attempt_outcome(outcome)) and self._attempt_outcome(outcome):
+            waited = time.time() - outcome.due
+            if waited > MAX_WAIT or getattr(outcome.request, "task", None) == PING:
                 raise error
             try:
                 outcome.postpone(self)
             except Exception as refusal:
-                if is_main_process() or outcome.state == states.RETRY or not is_outage(self, refusal):
+                if is_main_process() or outcome.state == states.RETRY or (waited > MAX_WAIT_IN_RUN and not is_outage(self, refusal)):
                     raise error from None
                 logger.warning("Task %.200r waits for the result backend or the broker to store its outcome", outcome.task_id)
                 with suppress(SoftTimeLimitExceeded):
@@ -150,41 +161,69 @@ class _StoringBackend(extensions.Wrapper):
                 continue
             if not outcome.is_late:
                 logger.warning("The %s state of task %.200r waits in the broker: %s", outcome.state, outcome.task_id, error)
-            return
+            return False
+        return True
 
     def _attempt_outcome(self, outcome: Outcome) -> Exception | None:
         """Store an outcome. Return the error of an outage, and raise any other."""
-        if not is_main_process():
-            return self._store_in_order(outcome)
-        started = time.monotonic()
-        if started < self._unavailable_until:
-            return ConnectionError("The result backend is unavailable")
-        # The first attempt may only reveal that the connection is from before a restart.
-        error = self._store_in_order(outcome) and self._store_in_order(outcome)
-        if error:
-            # A connection timeout blocks the event loop, which must keep most of its time.
-            now = time.monotonic()
-            self._unavailable_until = now + max(RETRY_INTERVAL, 3 * (now - started))
-        return error
-
-    def _store_in_order(self, outcome: Outcome) -> Exception | None:
-        options = outcome.options
         try:
-            with assigned(_is_storing, True):
-                if outcome.state != states.SUCCESS and options.get("store_result", True):
-                    due = outcome.due if outcome.is_late else None
-                    later = ordering.later_state(self, outcome.task_id, outcome.state, outcome.since, due)
-                    if later == states.SUCCESS or (later and outcome.state == states.RETRY):
-                        return None
-                    if later:
-                        # The chord and the errbacks still need the outcome.
-                        options = options | {"store_result": False}
-                self._mark_outcome(outcome, options)
+            with attempt(self) if outcome.needs_backend else nullcontext(), assigned(_current, outcome):
+                self._store_in_order(outcome)
         except Exception as error:
             if not is_outage(self, error):
                 raise
             return error
         return None
+
+    def _store_in_order(self, outcome: Outcome) -> None:
+        stored, decision = self._competing_state(outcome), Storing.STORE
+        if stored:
+            waited_from = outcome.due if outcome.is_late else None
+            decision = decisions.storing(outcome.state, stored["status"], ordering.stored_at(self, stored), outcome.since, waited_from)
+        if decision is Storing.STORE:
+            self._mark_outcome(outcome, outcome.options)
+        elif outcome.state == states.RETRY:
+            return
+        elif decision is Storing.NOTIFY:
+            self._mark_outcome(outcome, outcome.options | {"store_result": False})
+        else:
+            # The other run may have died before its chord counted it.
+            super().mark_as_done(outcome.task_id, stored["result"], outcome.request, False)
+
+    def _competing_state(self, outcome: Outcome) -> dict[str, Any]:
+        """Return the stored state that an outcome would replace, if it may rank higher."""
+        # The backend `rpc` is not persistent, and would consume the client's reply.
+        if outcome.state == states.SUCCESS or not (self.persistent and outcome.options.get("store_result", True)):
+            return {}
+        try:
+            stored = dict(self.get_task_meta(outcome.task_id, cache=False))
+        except Exception as error:
+            if is_outage(self, error):
+                raise
+            # Results are disabled, or the stored state is unreadable.
+            return {}
+        return {} if stored["status"] == states.PENDING else stored
+
+    def _call_task_errbacks(self, request: Any, *args: Any, **options: Any) -> None:
+        """Call each errback once, however often its outcome is attempted. Only an error in sending an errback is raised."""
+        outcome = _current.get()
+        if outcome is None:
+            super()._call_task_errbacks(request, *args, **options)
+            return
+        for index, errback in enumerate(request.errbacks or ()):
+            name = f"{request.id}:{index}"
+            if name in outcome.called:
+                continue
+            single = copy.copy(request)
+            single.errbacks = [errback]
+            try:
+                with assigned(_current, None):
+                    super()._call_task_errbacks(single, *args, **options)
+            except Exception as error:
+                if not _is_from_called_task(error):
+                    raise
+                logger.exception("An errback of task %.200r raised %s", request.id, type(error).__name__)
+            outcome.called.append(name)
 
     def _mark_outcome(self, outcome: Outcome, options: dict[str, Any]) -> Any:
         mark = getattr(super(), METHODS[outcome.state])
@@ -205,3 +244,7 @@ class _StoringBackend(extensions.Wrapper):
             if not (is_main_process() and has_lost_database(self, error)):
                 raise
         return super()._get_task_meta_for(*args, **kwargs)
+
+
+def _is_from_called_task(error: Exception) -> bool:
+    return any(frame.f_code is Signature.__call__.__code__ for frame, _ in walk_tb(error.__traceback__))

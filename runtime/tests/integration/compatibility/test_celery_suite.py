@@ -16,6 +16,8 @@ pytestmark = pytest.mark.nightly
 
 FILES = ("t/integration/test_tasks.py", "t/integration/test_canvas.py")
 TIMEOUT = 2400
+#: The arguments of pip for each version of Celery, and a number of its tests that must pass.
+VERSIONS = {"5.5": (["-r", str(REPOSITORY / "tests/requirements-celery-5.5.txt")], 150), "newest": ([], 250)}
 SEES_STARTED = "It expects RETRY after PENDING, and can see STARTED in between. docs/reference/compatibility.md declares that state"
 RESETS_LATE = "It resets a flag after publishing, by which time the worker can have set it"
 SUBSCRIBES_LATE = "It expects a subscription before the result is awaited. docs/reference/compatibility.md declares the difference"
@@ -46,10 +48,12 @@ def run_suite(python, report, broker_url, redis_port, *, runtime):
 
 
 @pytest.mark.parametrize("broker", ["redis", "rabbitmq"])
-def test_results_match_plain_celery(broker, tmp_path, request):
-    # The two cases run at the same time, so they cannot share an installation.
-    folder = celery_source.FOLDER / broker
-    python = celery_source.install(folder)
+@pytest.mark.parametrize("version", VERSIONS)
+def test_results_match_plain_celery(version, broker, tmp_path, request):
+    pins, least_passed = VERSIONS[version]
+    # The cases run at the same time, so they cannot share an installation.
+    folder = celery_source.FOLDER / f"{broker}-{version}"
+    python = celery_source.install(folder, *pins)
     with Servers(tmp_path) as servers, ExitStack() as stack, ThreadPoolExecutor() as pool:
         runs = []
         for side in ("plain", "runtime"):
@@ -63,5 +67,5 @@ def test_results_match_plain_celery(broker, tmp_path, request):
 
     different = {name: (outcome, runtime.get(name)) for name, outcome in plain.items() if outcome != runtime.get(name)}
     print(f"plain: {Counter(plain.values())}", f"runtime: {Counter(runtime.values())}", *different.items(), sep="\n")
-    assert Counter(plain.values())["passed"] > 250
+    assert Counter(plain.values())["passed"] > least_passed
     assert {name for name, (outcome, _) in different.items() if outcome == "passed"} <= EXPECTED.keys()

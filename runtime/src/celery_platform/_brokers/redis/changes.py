@@ -1,16 +1,20 @@
-"""Reports a command's change to Redis as done only if it would survive a failover."""
+"""Reports a change to Redis as done only if it would survive a failover."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import NamedTuple
+from collections.abc import Iterable, Sequence
+from typing import Any, NamedTuple
 
 from celery import Celery
 from kombu.exceptions import OperationalError
-from redis import Redis, RedisError
+from redis import Redis, RedisError, exceptions
 
 from celery_platform._brokers import writes
-from celery_platform._brokers.errors import OutcomeUnknown
+from celery_platform._brokers.errors import OutcomeUnknown, is_transient_write_error
+from celery_platform._brokers.redis.lua import Script
+
+#: Seconds for which `run_replicated` waits for a replica.
+REPLICA_TIMEOUT = 3
 
 
 class Replicas(NamedTuple):
@@ -50,3 +54,35 @@ def apply(client: Redis, replicas: Replicas, steps: Iterable[int], verb: str) ->
     if total and (problem := replicas.problem(client)):
         raise OutcomeUnknown(f"{total} tasks were {verb}, but a failover may undo that, because {problem}")
     return total
+
+
+def has_replica(client: Redis) -> bool:
+    """Return whether a replica is online. Raises redis.RedisError if the server is unavailable."""
+    try:
+        info: Any = client.info("replication")
+    except exceptions.ResponseError:
+        # Some providers do not allow INFO.
+        return False
+    return any(isinstance(replica, dict) and replica.get("state") == "online" for replica in info.values())
+
+
+def run_replicated(client: Redis, script: Script, keys: Sequence[str], *arguments: Any) -> Any:
+    """Run a script that can be repeated, and return its result once a replica has its writes, if any replica is online.
+
+    Raises:
+        redis.TimeoutError: if no replica confirmed them.
+        redis.RedisError: if the server is unavailable or refuses the script.
+    """
+    if not has_replica(client):
+        return script.run(client, keys, *arguments)
+    # WAIT covers one connection, so redis-py must repeat the script too if it reconnects.
+    with client.pipeline(transaction=False) as pipe:
+        for command in (("SCRIPT LOAD", script.text), script.command(keys, *arguments), ("WAIT", 1, REPLICA_TIMEOUT * 1000)):
+            pipe.execute_command(*command)  # type: ignore[no-untyped-call]
+        _, reply, confirmed = pipe.execute(raise_on_error=False)
+    if isinstance(reply, Exception):
+        raise reply
+    # Some providers do not allow WAIT. A demotion interrupts it.
+    if confirmed == 0 or (isinstance(confirmed, Exception) and is_transient_write_error(confirmed)):
+        raise exceptions.TimeoutError(f"No replica of Redis confirmed the write within {REPLICA_TIMEOUT} s")
+    return reply

@@ -1,21 +1,22 @@
 -- Counts a finished header task of a chord, once. A success replaces the same task's failure.
 --
 -- KEYS: the header's results; the number of added tasks; the header's size; the counted tasks; the claim; the failed tasks' results; the
--- time of the first finish; the structure of a nested header; this task's own result. The first five have the format of Celery 5.7.
+-- time of the first finish; the structure of a nested header. The first five have the format of Celery 5.7.
 -- ARGV: the task's ID; its index; its encoded result; '1' if it failed; '1' if results are ordered; seconds for which the chord waits, or
--- 0; seconds for which a nested header's results are kept, or 0; seconds for which the first finish is kept, or 0; the Unix time.
+-- 0; seconds for which the first finish is kept, or 0; the Unix time.
 -- Returns a status and a number:
 --   'unsized'  The header's size is unknown. The number is the time of the first finish.
 --   'claimed'  The caller must end the chord. The number is that of the failures which a replay can replace.
 --   'resumed'  The same, after replays have replaced all failures.
 --   'surplus'  The same, but the chord has more results than tasks.
+--   'lost'     The same, but the chord has failed, and its results have expired.
 --   'waiting'  The caller has nothing to do.
-local results, added, size, counted, claim, failures, first_finish, header, own_result = unpack(KEYS)
+local results, added, size, counted, claim, failures, first_finish, header = unpack(KEYS)
 local member, index, result = ARGV[1] .. ':' .. ARGV[2], ARGV[2], ARGV[3]
 local has_failed, is_ordered = ARGV[4] == '1', ARGV[5] == '1'
 
 local function expire(key, seconds)
-  if seconds ~= '0' then redis.call('EXPIRE', key, seconds) end
+  if tonumber(seconds) > 0 then redis.call('EXPIRE', key, math.ceil(seconds)) end
 end
 
 local function add_result()
@@ -24,6 +25,13 @@ end
 
 local holder = redis.call('GET', claim)
 if holder == 'done' then return { 'waiting', 0 } end
+
+-- A replay does not prolong the results of a failed chord.
+local lifetime = ARGV[6]
+if holder == 'failed' then
+  lifetime = redis.call('PTTL', size) / 1000
+  if redis.call('EXISTS', size) == 0 then return { 'lost', 0 } end
+end
 
 if redis.call('SADD', counted, member) == 1 then
   add_result()
@@ -37,15 +45,15 @@ elseif not has_failed then
   end
 end
 
-for _, key in ipairs({ results, added, size, counted, failures, claim }) do expire(key, ARGV[6]) end
-if redis.call('EXISTS', header) == 1 then
-  expire(header, ARGV[7])
-  expire(own_result, ARGV[7])
+for _, key in ipairs({ results, added, size, counted, failures }) do expire(key, lifetime) end
+if not holder then
+  local remaining = redis.call('PTTL', header) / 1000
+  if remaining >= 0 and remaining < tonumber(lifetime) then expire(header, lifetime) end
+  if redis.call('SET', first_finish, ARGV[8], 'NX') then expire(first_finish, ARGV[7]) end
 end
-if redis.call('SET', first_finish, ARGV[9], 'NX') then expire(first_finish, ARGV[8]) end
 
 local expected = redis.call('GET', size)
-if not expected then return { 'unsized', math.floor(tonumber(redis.call('GET', first_finish))) } end
+if not expected then return { 'unsized', math.floor(tonumber(redis.call('GET', first_finish) or ARGV[8])) } end
 local count = is_ordered and redis.call('ZCOUNT', results, '-inf', '+inf') or redis.call('LLEN', results)
 local total = tonumber(expected) + tonumber(redis.call('GET', added) or 0)
 if count < total then return { 'waiting', 0 } end

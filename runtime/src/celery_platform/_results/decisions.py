@@ -1,0 +1,63 @@
+"""Decides whether a state may be stored, and what a header task does to its chord. These functions have no side effects."""
+
+from __future__ import annotations
+
+from enum import Enum, auto
+from typing import NamedTuple
+
+from celery import states
+
+RANKS = {states.FAILURE: 1, states.REVOKED: 1, states.SUCCESS: 2}
+
+
+class Storing(Enum):
+    """What becomes of an outcome."""
+
+    #: Its state is stored, its chord counts it, and its errbacks run.
+    STORE = auto()
+    #: The stored state stays, but the chord and the errbacks still need the outcome.
+    NOTIFY = auto()
+    #: Another run has succeeded. The chord counts that success, and no errback runs.
+    YIELD = auto()
+
+
+def storing(state: str, stored: str, stored_at: float, since: float, waited_from: float | None = None) -> Storing:
+    """Decide on an outcome other than a success, given the stored state. All times are Unix times.
+
+    A state from before `since` belongs to the run itself, or to an earlier use of its ID. `waited_from` is the time of an outcome that has
+    waited in the broker: among states of one rank, the newer stays.
+    """
+    rank, stored_rank = RANKS.get(state, 0), RANKS.get(stored, 0)
+    if stored_rank > rank and stored_at >= since:
+        return Storing.YIELD if stored == states.SUCCESS else Storing.NOTIFY
+    if stored_rank == rank and waited_from is not None and stored_at > waited_from:
+        return Storing.NOTIFY
+    return Storing.STORE
+
+
+class Header(NamedTuple):
+    """The numbers of a chord's tasks that have yet to finish, that have failed, and that have finished but have no result any more."""
+
+    unfinished: int = 0
+    failed: int = 0
+    lost: int = 0
+
+
+class Step(Enum):
+    """What a finished header task does: nothing, send the body, report the chord's failure, or report that the chord cannot complete."""
+
+    WAIT = auto()
+    SEND = auto()
+    FAIL = auto()
+    ABANDON = auto()
+
+
+def chord_step(header: Header, has_failed: bool) -> Step:
+    """Decide on a chord. `has_failed` means that its failure has been reported, so that it waits for replays."""
+    if header.unfinished:
+        return Step.WAIT
+    if header.failed and not has_failed:
+        return Step.FAIL
+    if header.lost:
+        return Step.ABANDON
+    return Step.WAIT if header.failed else Step.SEND

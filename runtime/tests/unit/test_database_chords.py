@@ -1,0 +1,196 @@
+"""Chords in `django-db`, on SQLite in memory. Django can be configured only once, so each test runs in a fork."""
+
+import functools
+import multiprocessing
+import time
+from datetime import timedelta
+from unittest import mock
+
+from celery import Celery
+from celery.app.task import Context
+
+from celery_platform._compat import extensions
+from celery_platform._results import chords, database_chords
+
+DAY = 86400
+
+
+class Chord:
+    """A chord whose tasks the test finishes. `events` has the body's arguments, and the errors of its errback and dead letter."""
+
+    def __init__(self, ids):
+        from django_celery_results.backends import DatabaseBackend
+        from django_celery_results.models import ChordCounter, TaskResult
+
+        self.rows, self.results, self.events = ChordCounter.objects, TaskResult.objects, []
+        app = Celery(broker="memory://")
+        app.conf.result_chord_expires = 30 * DAY
+        self.backend = app._backend = extensions.subclass(DatabaseBackend, [database_chords._DatabaseChords])(app=app)
+        app.send_task = lambda name, args, *_, **options: self.events.append(list(args[0]))
+
+        @app.task(name="errback")
+        def errback(request, error, traceback):
+            self.events.append("errback")
+
+        chords._store_dead_letter = lambda *_: self.events.append("letter")
+        self.body = app.signature("body", task_id="body").on_error(app.signature("errback"))
+        self.header = [app.GroupResult(id, [*map(app.AsyncResult, id)]) if len(id) > 1 else app.AsyncResult(id) for id in ids]
+        self.send()
+
+    def send(self):
+        self.backend.apply_chord(("header", self.header), self.body)
+
+    def finish(self, ids, error=None):
+        for id in ids:
+            request = Context(id=id, group="header", chord=self.body)
+            if error:
+                self.backend.mark_as_failure(id, error, request=request)
+            else:
+                self.backend.mark_as_done(id, id.upper(), request=request)
+
+    def clean_up_after(self, days):
+        from django.db.models import F
+
+        self.results.update(date_done=F("date_done") - timedelta(days=days))
+        with mock.patch.object(database_chords, "time", mock.Mock(time=lambda: time.time() + days * DAY)):
+            self.backend.cleanup()
+
+
+def with_django(test):
+    def configure_and_run():
+        import django
+        from django.conf import settings
+        from django.core.management import call_command
+
+        database = {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}
+        application = "django_celery_results"
+        settings.configure(INSTALLED_APPS=[application], MIGRATION_MODULES={application: None}, DATABASES={"default": database})
+        django.setup()
+        call_command("migrate", run_syncdb=True, verbosity=0)
+        test()
+
+    @functools.wraps(test)
+    def run_in_fork():
+        process = multiprocessing.get_context("fork").Process(target=configure_and_run)
+        process.start()
+        process.join()
+        assert process.exitcode == 0
+
+    return run_in_fork
+
+
+@with_django
+def test_repeated_runs_send_one_body_and_leave_no_rows():
+    chord = Chord("abc")
+    chord.finish("aab")
+    assert chord.events == []
+    chord.finish("cca")
+    assert (chord.events, chord.rows.count()) == ([["A", "B", "C"]], 0)
+
+
+@with_django
+def test_nested_header_waits_for_a_task_whose_id_was_used_before():
+    chord = Chord(["a", "bc"])
+    chord.backend.store_result("c", "earlier", "SUCCESS")
+    chord.finish("abc")
+    assert chord.events == [["A", ["B", "C"]]]
+
+
+@with_django
+def test_replay_reads_the_header_twice_however_many_tasks_failed():
+    ids = "abcdefghij"
+    chord = Chord(ids)
+    chord.finish(ids, KeyError())
+    chord.finish("a", KeyError())
+    assert chord.events == ["errback"]
+
+    with mock.patch.object(chord.backend, "_tally", wraps=chord.backend._tally) as tally:
+        chord.finish(ids + "a")
+    assert tally.call_count <= 2
+    assert (chord.events, chord.rows.count()) == (["errback", list(ids.upper())], 0)
+
+
+@with_django
+def test_failure_is_reported_after_an_interruption():
+    chord = Chord("ab")
+    chord.finish("a", KeyError())
+    with mock.patch.object(chords, "fail"), mock.patch.object(chord.backend, "get_result", side_effect=SystemExit):
+        try:
+            chord.finish("b")
+        except SystemExit:
+            chord.finish("a", KeyError())
+    assert chord.events == []
+    chord.finish("bb")
+    assert chord.events == ["errback"]
+
+
+@with_django
+def test_forgotten_result_ends_the_chord():
+    chord = Chord("ab")
+    chord.finish("a")
+    chord.backend.forget("a")
+    chord.finish("b")
+    assert (chord.events, chord.rows.count()) == (["errback", "letter"], 0)
+
+
+@with_django
+def test_clean_up_keeps_the_results_of_a_running_chord():
+    chord = Chord("ab")
+    chord.backend.store_result("unrelated", None, "SUCCESS")
+    chord.finish("a")
+    chord.clean_up_after(days=2)
+    assert list(chord.results.values_list("task_id", flat=True)) == ["a"]
+    chord.finish("b")
+    assert chord.events == [["A", "B"]]
+
+
+@with_django
+def test_chord_that_waits_too_long_loses_its_results():
+    chord = Chord("ab")
+    chord.finish("a")
+    chord.clean_up_after(days=31)
+    assert chord.results.count() == 0
+    chord.finish("b")
+    assert (chord.events, chord.rows.count()) == (["errback", "letter"], 0)
+
+    chord.send()
+    chord.finish("a")
+    chord.clean_up_after(days=121)
+    assert chord.rows.count() == 0
+
+
+@with_django
+def test_late_replay_leaves_a_dead_letter():
+    chord = Chord("abc")
+    chord.finish("a")
+    chord.finish("bc", KeyError())
+    chord.finish("b")
+    chord.clean_up_after(days=2)
+    assert chord.results.count() == 0
+    chord.finish("c")
+    assert (chord.events, chord.rows.count()) == (["errback", "letter"], 0)
+
+
+@with_django
+def test_failed_chord_ends_with_its_dead_letters_and_can_be_sent_again():
+    chord = Chord("ab")
+    chord.finish("ab", KeyError())
+    chord.send()
+    chord.finish("ab", KeyError())
+    assert chord.events == ["errback", "errback"]
+    chord.clean_up_after(days=89)
+    assert chord.rows.count() == 2
+    chord.clean_up_after(days=91)
+    assert chord.rows.count() == 0
+
+
+@with_django
+def test_replay_completes_a_chord_that_failed_in_version_0_10():
+    chord = Chord("abc")
+    chord.finish("a")
+    chord.finish("bc", KeyError())
+    chord.rows.all().delete()
+    chord.backend.save_group("header.failed", chord.backend.app.GroupResult("header.failed", chord.header))
+    chord.finish("bc")
+    assert (chord.events, chord.rows.count()) == (["errback", ["A", "B", "C"]], 0)
+    assert not chord.backend.GroupModel.objects.exists()

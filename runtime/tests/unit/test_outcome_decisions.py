@@ -1,0 +1,108 @@
+"""Which states an outcome replaces, and what a header task does to its chord."""
+
+import time
+from types import SimpleNamespace
+
+import pytest
+from celery.app.task import Context
+
+from celery_platform._core.revoke_rules import CREATED_HEADER
+from celery_platform._results import ordering
+from celery_platform._results.decisions import Header, Step, Storing, chord_step, storing
+
+SINCE, DUE = 10, 20
+
+
+@pytest.mark.parametrize(
+    ("state", "stored", "stored_at", "waited_from", "expected"),
+    [
+        # The run's own state, or one of an earlier use of the ID.
+        ("FAILURE", "SUCCESS", 9, None, Storing.STORE),
+        ("RETRY", "FAILURE", 9, None, Storing.STORE),
+        ("REVOKED", "SUCCESS", 9, DUE, Storing.STORE),
+        # Another run's state.
+        ("FAILURE", "SUCCESS", 10, None, Storing.YIELD),
+        ("REVOKED", "SUCCESS", 11, None, Storing.YIELD),
+        ("RETRY", "SUCCESS", 11, None, Storing.YIELD),
+        ("RETRY", "FAILURE", 11, None, Storing.NOTIFY),
+        ("RETRY", "REVOKED", 11, None, Storing.NOTIFY),
+        ("RETRY", "PROGRESS", 11, None, Storing.STORE),
+        ("FAILURE", "REVOKED", 21, None, Storing.STORE),
+        ("FAILURE", "STARTED", 21, None, Storing.STORE),
+        # An outcome that has waited.
+        ("RETRY", "STARTED", 19, DUE, Storing.STORE),
+        ("RETRY", "STARTED", 21, DUE, Storing.NOTIFY),
+        ("FAILURE", "REVOKED", 19, DUE, Storing.STORE),
+        ("FAILURE", "REVOKED", 21, DUE, Storing.NOTIFY),
+        ("FAILURE", "STARTED", 21, DUE, Storing.STORE),
+        ("FAILURE", "SUCCESS", 21, DUE, Storing.YIELD),
+    ],
+)
+def test_storing(state, stored, stored_at, waited_from, expected):
+    assert storing(state, stored, stored_at, SINCE, waited_from) is expected
+
+
+@pytest.mark.parametrize(
+    ("header", "has_failed", "expected"),
+    [
+        (Header(), False, Step.SEND),
+        (Header(), True, Step.SEND),
+        (Header(unfinished=1), False, Step.WAIT),
+        (Header(unfinished=1, failed=1, lost=1), False, Step.WAIT),
+        (Header(failed=1), False, Step.FAIL),
+        (Header(failed=1, lost=1), False, Step.FAIL),
+        (Header(failed=1), True, Step.WAIT),
+        (Header(lost=1), False, Step.ABANDON),
+        (Header(failed=1, lost=1), True, Step.ABANDON),
+    ],
+)
+def test_chord_step(header, has_failed, expected):
+    assert chord_step(header, has_failed) is expected
+
+
+def request_of(is_redelivered, sent=5.0):
+    return Context(id="task", delivery_info={"redelivered": is_redelivered}, properties={CREATED_HEADER: sent})
+
+
+@pytest.fixture
+def clock(monkeypatch):
+    now = SimpleNamespace(value=100.0)
+    monkeypatch.setattr(time, "time", lambda: now.value)
+    return now
+
+
+@pytest.mark.parametrize(
+    ("is_redelivered", "sent", "reported", "expected"),
+    [
+        (False, 5.0, "PROGRESS", 100),
+        (False, 5.0, "SUCCESS", 150),
+        (False, 5.0, "FAILURE", 150),
+        (True, 5.0, "PROGRESS", 5),
+        (True, 5.0, "SUCCESS", 150),
+        (True, None, "PROGRESS", 100),
+    ],
+)
+def test_other_runs_begin_after_the_sending_and_after_own_reports(clock, is_redelivered, sent, reported, expected):
+    request = request_of(is_redelivered, sent)
+    ordering._record_beginning(SimpleNamespace(request=request), "task")
+    setattr(request, ordering.RETRY_STORED, True)
+    clock.value = 150.0
+    ordering.record_own_state("task", reported)
+    clock.value = 200.0
+    ordering.record_own_state("another task", "SUCCESS")
+
+    assert ordering.since(request, "FAILURE") == expected
+    assert not getattr(request, ordering.RETRY_STORED)
+
+
+@pytest.mark.parametrize(
+    ("is_redelivered", "state", "expected"),
+    [(False, "FAILURE", 100), (True, "FAILURE", 100), (False, "REVOKED", 100), (True, "REVOKED", 5)],
+)
+def test_main_process_disregards_earlier_states(clock, is_redelivered, state, expected):
+    assert ordering.since(request_of(is_redelivered), state) == expected
+
+
+@pytest.mark.parametrize(("of_task", "of_call", "expected"), [(False, False, False), (False, True, True), (True, True, True)])
+def test_call_can_ignore_its_result(of_task, of_call, expected):
+    assert ordering.ignores_success(SimpleNamespace(ignore_result=of_task, request=Context(ignore_result=of_call))) is expected

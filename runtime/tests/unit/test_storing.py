@@ -1,0 +1,158 @@
+"""Outcomes, errbacks and waiting outcomes, on a result backend in memory that can be made unavailable."""
+
+import json
+import time
+from types import SimpleNamespace
+
+import pytest
+from celery import Celery, chord, group
+from celery.app.task import Context
+from celery.backends.cache import CacheBackend
+from kombu.exceptions import OperationalError
+
+from celery_platform._compat import extensions
+from celery_platform._core.layout import OUTCOMES
+from celery_platform._results import chords, ordering, retries, storing
+from celery_platform._results.postponed import Outcome
+
+TIMEOUT = 3
+
+
+class Unreachable(Exception):
+    pass
+
+
+class Backend(CacheBackend):
+    """Each use takes TIMEOUT seconds of its clock while it is down."""
+
+    is_down = False
+
+    def _use(self):
+        if self.is_down:
+            self.seen.attempts += 1
+            self.seen.clock += TIMEOUT
+            raise Unreachable
+
+    def get(self, key):
+        self._use()
+        return super().get(key)
+
+    def set(self, key, value):
+        self._use()
+        return super().set(key, value)
+
+    def on_chord_part_return(self, request, state, result, **_):
+        self.seen.counted.append((request.id, state))
+
+
+@pytest.fixture
+def seen():
+    return SimpleNamespace(attempts=0, clock=1000.0, counted=[], called=[], sent=[], refusals=0)
+
+
+@pytest.fixture
+def backend(monkeypatch, seen):
+    app = Celery(set_as_current=False, broker="memory://")
+
+    @app.task(name="inline", shared=False)
+    def inline(request, error, traceback, name):
+        seen.called.append(name)
+        raise OperationalError("another server is down")
+
+    def send_task(name, args=None, *_, **options):
+        if name == "remote" and seen.refusals:
+            seen.refusals -= 1
+            raise OperationalError("the broker is down")
+        seen.sent.append((name, json.loads(json.dumps(args)), getattr(options.get("queue"), "name", None)))
+        return app.AsyncResult("sent")
+
+    app.send_task = send_task
+    monkeypatch.setattr(retries, "has_lost_database", lambda _, error: isinstance(error, Unreachable))
+    monkeypatch.setattr(retries, "time", SimpleNamespace(monotonic=lambda: seen.clock))
+    monkeypatch.setattr(retries, "_paused_until", {})
+    made = extensions.subclass(Backend, [chords._EndingBackend, storing._StoringBackend])(app=app, backend="memory")
+    made.seen = seen
+    made.client.cache.clear()
+    return made
+
+
+def run(**fields):
+    request = Context(id="task", hostname="worker", delivery_info={}, **fields)
+    setattr(request, ordering.SINCE, time.time() - 1)
+    return request
+
+
+def test_errbacks_run_once_although_their_outcome_is_attempted_again(backend, seen):
+    signature = backend.app.signature
+    seen.refusals = 2
+    errbacks = [signature("inline", ["first"]), signature("remote"), signature("inline", ["last"])]
+
+    backend.mark_as_failure("task", KeyError(), request=run(errbacks=errbacks))
+    ((_, (document,), queue),) = seen.sent
+    assert (seen.called, queue) == (["first"], OUTCOMES)
+
+    assert backend._store_or_postpone(Outcome.received(backend, document))
+    assert seen.called == ["first", "last"]
+    assert [name for name, _, _ in seen.sent[1:]] == ["remote"]
+
+
+def test_failure_that_is_reported_twice_calls_its_errback_once(backend, seen):
+    request = run(errbacks=[backend.app.signature("inline", ["errback"])])
+
+    for call_errbacks in (False, True, True):
+        backend.mark_as_failure("task", KeyError(), request=request, call_errbacks=call_errbacks)
+
+    assert seen.called == ["errback"]
+
+
+def test_failed_attempts_speak_for_later_outcomes(backend, seen):
+    backend.is_down = True
+    for _ in range(50):
+        backend.mark_as_done("task", "value", run())
+        backend.mark_as_done("ignored", "value", run(), False)
+        backend.mark_as_done("ignored by its call", "value", run(ignore_result=True))
+    assert (seen.attempts, len(seen.sent)) == (2, 50)
+
+    backend.is_down = False
+    outcome = Outcome.received(backend, seen.sent[0][1][0])
+    seen.clock += 3 * TIMEOUT - 0.1
+    assert not backend._store_or_postpone(outcome)
+    seen.clock += 0.2
+    assert backend._store_or_postpone(outcome)
+    assert backend.get_result("task") == "value"
+
+
+def test_waiting_outcome_keeps_its_place_in_the_chord_and_has_an_end(backend, seen):
+    backend.is_down = True
+    backend.mark_as_done("task", "value", run(group="header", group_index=3, chord={"task": "body"}))
+    document = seen.sent[0][1][0]
+    # Version 0.10.0 wrote no such list.
+    del document["called"]
+    outcome = Outcome.received(backend, document)
+    assert (outcome.request.group, outcome.request.group_index) == ("header", 3)
+
+    outcome.due -= storing.MAX_WAIT + 1
+    with pytest.raises(OperationalError):
+        backend._store_or_postpone(outcome)
+
+
+def test_success_of_another_run_is_counted_in_place_of_a_failure(backend, seen):
+    request = run(group="header", chord={"task": "body"}, errbacks=[backend.app.signature("inline", ["errback"])])
+    backend.store_result("task", "value", "SUCCESS")
+
+    backend.mark_as_failure("task", KeyError(), request=request)
+
+    assert (seen.counted, seen.called) == ([("task", "SUCCESS")], [])
+
+
+@pytest.mark.parametrize(("state", "value"), [("FAILURE", KeyError()), ("REVOKED", "expired")])
+def test_unreachable_header_tasks_are_counted(backend, seen, state, value):
+    def task(name):
+        return backend.app.signature("step", task_id=name)
+
+    place = {"chord": task("body"), "group_id": "header"}
+    steps = [group(task("left"), task("right")).set(**place), chord([task("inner")], task("inner body")).set(**place), task("no member")]
+
+    getattr(backend, storing.METHODS[state])("task", value, request=run(chain=json.loads(json.dumps(steps))))
+
+    assert set(seen.counted) == {("left", state), ("right", state), ("inner body", state)}
