@@ -506,6 +506,18 @@ def test_tracked_sample_is_part_of_the_source(tmp_path: Path) -> None:
     assert chosen_files(tmp_path) == [tmp_path / ".env.example", tmp_path / "shop/.env.dist"]
 
 
+@pytest.mark.parametrize("is_hidden_from_git", [False, True])
+def test_sample_that_was_filled_in_is_left_out(tmp_path: Path, is_hidden_from_git: bool) -> None:
+    write(tmp_path, {".env.example": "KEY="})
+    git(tmp_path, "init", "--quiet")
+    git(tmp_path, "add", ".")
+    if is_hidden_from_git:
+        git(tmp_path, "update-index", "--skip-worktree", ".env.example")
+    write(tmp_path, {".env.example": "KEY=hunter2"})
+
+    assert chosen_files(tmp_path) == []
+
+
 def test_environment_files_are_named_and_can_be_asked_for(source: Path, runtime: Path) -> None:
     write(source, {".env": "A=1", ".env.example": "", "shop/.env.prod": "", "venv/.env": "", ".gitignore": ".env\n/build/\n"})
     write(source, {"build/page.html": "x", "build/page.map": "x"})

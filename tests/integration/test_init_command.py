@@ -16,6 +16,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection i
 
 from support import REPOSITORY
 from support.build_site import write
+from support.private_server import commit
 from support.targets import slow_cases
 
 APPLICATION = "from celery import Celery\napp = Celery()\n@app.task\ndef mail(): pass\n"
@@ -209,6 +210,7 @@ SCRIPTS = "[project]\nname = 'shop'\nversion = '1'\nscripts = {shop = 'shop:mail
 def test_project_that_is_never_built_is_ready_and_keeps_its_sample(tmp_path):
     files = {"requirements.txt": "celery==5.7.0\n", "pyproject.toml": UNBUILDABLE, ".env.example": "REGION=eu\n"}
     write(tmp_path, files | {"shop.py": f"open('.env.example').close()\n{APPLICATION}"})
+    commit(tmp_path)
 
     _, output = init(tmp_path, *LAB, "--env-file=.env.example")
 

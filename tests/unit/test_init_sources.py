@@ -319,11 +319,19 @@ def test_expression_is_never_imported_as_text(tmp_path, value):
 
 
 def test_name_that_a_service_cannot_get_is_skipped_and_reported(tmp_path):
-    write(tmp_path, {".env": "my-flag=1\napp.name=x\n1ST=x\nab/hunter2+=\nA=${my-flag}"})
+    write(tmp_path, {".env": "my-flag=1\napp.name=x\n1ST=x\nA=${my-flag}"})
     remarks = []
 
     assert env_file.read(tmp_path / ".env", warn=remarks.append) == {"A": "1"}
-    assert [remark.split("It names ")[1].split(",")[0] for remark in remarks] == ["my-flag", "app.name", "1ST", "a variable"]
+    assert [remark.split("It names ")[1].split(",")[0] for remark in remarks] == ["my-flag", "app.name", "1ST"]
+
+
+@pytest.mark.parametrize("rest", ["ab/hunter2+cd", "ab/hunter2+=", "1hunter2" * 8])
+def test_unquoted_secret_on_several_lines_is_not_truncated(tmp_path, rest):
+    write(tmp_path, {".env": f"KEY=AAAA\n{rest}\nB=1"})
+
+    with pytest.raises(EditError, match=r"^Line 2 (?!.*hunter2)"):
+        env_file.read(tmp_path / ".env")
 
 
 @pytest.mark.parametrize(
@@ -349,6 +357,14 @@ def test_inspection_has_the_files_of_a_release_and_names_the_others(tmp_path):
 
     assert found.left_out == [".env", "keys/", "live.env"]
     assert (found.directory / ".env.example").exists()
+
+
+def test_imported_sample_outside_a_repository_is_left_out(tmp_path):
+    shop = write(tmp_path / "shop", {"requirements.txt": "celery", "shop.py": "app = Celery()", ".env.dist": "KEY=hunter2"})
+
+    found, _ = installation._copy(shop, "shop", tmp_path / "work", Answers(env_path=shop / ".env.dist"))
+
+    assert found.left_out == [".env.dist"]
 
 
 @pytest.mark.parametrize(

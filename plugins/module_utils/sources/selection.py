@@ -42,14 +42,27 @@ def chosen_files(source: Path, exclude: Sequence[str] = (), include: Sequence[st
 
 
 def is_sample(file: Path, source: Path) -> bool:
-    """Return whether a file in a source is a template of a .env file. In a repository it must be tracked, which shows that it is no secret.
+    """Return whether a file in a source is a template of a .env file. In a repository it must be `is_tracked_sample`.
 
     Raises:
         OSError: if Git fails.
     """
     if file.suffix not in SAMPLES or exclusions.is_excluded(file.parent.relative_to(source), DOTENV):
         return False
-    return not _belongs_to_repository(file.parent) or bool(git(file.parent, "ls-files", "-z", "--", f":(literal){file.name}"))
+    return not _belongs_to_repository(file.parent) or is_tracked_sample(file)
+
+
+def is_tracked_sample(file: Path) -> bool:
+    """Return whether a file is named like a template, and Git has its present content, which shows that nobody has filled in a secret.
+
+    Raises:
+        OSError: if Git fails.
+    """
+    if file.suffix not in SAMPLES or not file.is_file() or not _belongs_to_repository(file.parent):
+        return False
+    # `git status` would miss a change that skip-worktree hides. A filter may encrypt the file, as git-crypt does.
+    digest = git(file.parent, "hash-object", "--no-filters", "--", file.name)[0].strip()
+    return any(entry.split()[1] == digest for entry in git(file.parent, "ls-files", "-z", "--stage", "--", f":(literal){file.name}"))
 
 
 def files_of(folder: Path, exclude: Sequence[str], top: Path | None = None) -> Iterator[Path]:

@@ -15,7 +15,7 @@ from typing import Any
 
 from ...module_utils.builds.requirements_file import without_logins
 from ...module_utils.host.text import one_line
-from ...module_utils.sources.selection import is_sample
+from ...module_utils.sources.selection import is_tracked_sample
 from .. import paths
 from ..inventories import env_file, lab_beat
 from ..inventories.application_environment import Storage
@@ -238,7 +238,7 @@ class Initialization:
         target.merge(found, request.forced, is_complete=not loaded.plain.error, outdated=request.withheld)
         target.add({name: value for name, value in request.imported.items() if name not in loaded.production}, options["accept"] or ())
         # Releases omit only the usual names of such a file, and a deploy would advise importing it again.
-        if options["env_file"] and (file := Path(options["env_file"]).resolve()).is_relative_to(top) and not is_sample(file, top):
+        if options["env_file"] and (file := Path(options["env_file"]).resolve()).is_relative_to(top) and not is_tracked_sample(file):
             target.main.set("celery_app_exclude", [*dict.fromkeys((*current.get("celery_app_exclude", ()), f"/{file.relative_to(top)}"))])
         target.save(found)
         if current and (updated := [name for name in current | target.main.values if current.get(name) != target.main.values.get(name)]):

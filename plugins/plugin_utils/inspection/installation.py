@@ -38,7 +38,7 @@ from ...module_utils.builds.requirements_file import (
 from ...module_utils.sources import exclusions
 from ...module_utils.sources.dependencies import required
 from ...module_utils.sources.repository import clone_name, fetch, subdirectory_of
-from ...module_utils.sources.selection import ALWAYS_EXCLUDED, chosen_files, is_sample, left_out
+from ...module_utils.sources.selection import ALWAYS_EXCLUDED, chosen_files, is_tracked_sample, left_out
 from ...module_utils.sources.version import version_file
 from ..application.sources import FRAGMENT, application_source, requirements_in
 from . import entry_points, manifests, native, trial_build, upgrades
@@ -406,7 +406,7 @@ def _copy(source: Path, name: str, work: Path, answers: Answers) -> tuple[Instal
     exclude, include = (tuple(answers.inventory.get(f"celery_app_{name}") or ()) for name in ("exclude", "include"))
     packed = files if top == source and not exclude + include else chosen_files(top, exclude, include)
     # The inventory will exclude the imported file, so the application must load without it.
-    if answers.env_path and answers.env_path in packed and not is_sample(answers.env_path, top):
+    if answers.env_path and answers.env_path in packed and not is_tracked_sample(answers.env_path):
         exclude += (f"/{answers.env_path.relative_to(top)}",)
         packed = chosen_files(top, exclude, include)
     found.ignored_settings = exclusions.ignored_settings(top, packed, (*ALWAYS_EXCLUDED, *exclude))

@@ -34,6 +34,8 @@ KNOWN_SETTING = re.compile(
 _WORD = r"([A-Z]?[a-z]{1,16}\d?|[A-Z]{1,8}|\d{1,3})"
 #: Words and numbers as in a name, a path, a mail address or the URL of a site. They occur in ordinary log lines.
 READABLE = re.compile(rf"(https?://|/|(\.\.?/){{1,5}})?{_WORD}([-_./@]{_WORD}|:\d{{1,5}}){{0,5}}/?")
+#: The names that python-dotenv reads but a service cannot get, such as `my-flag`.
+SKIPPED_NAME = re.compile(r"[\w.:-]{1,40}")
 #: Compose and shells read `${NAME:?message}` as `${NAME}`, but refuse an unset variable. With the colon, they also refuse an empty one.
 REQUIRED_REFERENCE = re.compile(r"\$\{([A-Za-z_]\w*)(:?)\?[^{}]*\}")
 #: Their other expressions, which python-dotenv would leave as text: `${NAME:+value}`, `${NAME:=value}` and nested references.
@@ -82,29 +84,29 @@ def read(path: Path, *, strict: bool = True, warn: Callable[[str], None] = lambd
     for name, value, (line, number), is_invalid in parse_stream(io.StringIO(text, newline=None)):
         blank_lines = line.removesuffix(line.lstrip()).count("\n")
         place = f"Line {number + blank_lines} of {path}"
-        # Another name could be a line of a secret that lacks its quotes.
-        subject = name if re.fullmatch(r"[\w.-]{1,40}", name or "") else "a variable"
+        # Any other name could be a line of a secret that lacks its quotes. Skipping that line would truncate the secret.
+        is_name = not name or NAME.fullmatch(name) or SKIPPED_NAME.fullmatch(name)
         expandable = "" if line.partition("=")[2].lstrip().startswith("'") else value or ""
         plain = REQUIRED_REFERENCE.sub(r"${\1}", expandable)
         atoms = list(parse_variables(plain))
         problem = ""
-        if is_invalid or "\0" in (value or ""):
+        if is_invalid or not is_name or "\0" in (value or ""):
             problem = "is not of the form NAME=value"
         elif OTHER_REFERENCE.search(plain):
-            problem = f"sets {subject} from an expression that cannot be expanded. Write its value, or put it in single quotes"
+            problem = f"sets {name} from an expression that cannot be expanded. Write its value, or put it in single quotes"
         elif any(isinstance(atom, Variable) and atom.name not in known and atom.default is None for atom in atoms):
-            problem = f"sets {subject} from a variable that no earlier line defines. Define it, or put the value in single quotes"
+            problem = f"sets {name} from a variable that no earlier line defines. Define it, or put the value in single quotes"
         elif any(colon and not known.get(other) for other, colon in REQUIRED_REFERENCE.findall(expandable)):
-            problem = f"sets {subject} from a variable that must not be empty. Give that variable a value"
+            problem = f"sets {name} from a variable that must not be empty. Give that variable a value"
         # A name without a value leaves the variable unset.
         elif name and value is not None:
             if any(word in known or word.isupper() for word in re.findall(r"\$([A-Za-z_]\w+)", plain)):
-                warn(f"{subject} contains a $NAME, which stays literal. To expand it as Compose and shells do, write ${{NAME}}.")
+                warn(f"{name} contains a $NAME, which stays literal. To expand it as Compose and shells do, write ${{NAME}}.")
             known[name] = "".join(atom.resolve(known) for atom in atoms) if plain else value
         if problem and strict:
             raise EditError(f"{place} {problem}.")
-        if name and not NAME.fullmatch(name):
-            warn(f"{place} is not imported. It names {subject}, but a service's variables need names like MY_NAME_2.")
+        if name and is_name and not NAME.fullmatch(name):
+            warn(f"{place} is not imported. It names {name}, but a service's variables need names like MY_NAME_2.")
     found = {name: value for name, value in known.items() if NAME.fullmatch(name)}
     if strict and not found:
         raise EditError(f"{path} defines no variable with a name like MY_NAME_2.")
