@@ -114,6 +114,16 @@ def test_installation_in_place_that_cannot_be_imported_gives_way_to_a_wheel(tmp_
 
 
 @pytest.mark.slow
+def test_project_whose_package_is_named_src_stays_in_place(tmp_path):
+    project = PROJECT.format(**BACKENDS["hatch"]) + '[tool.hatch.build.targets.wheel]\npackages = ["src"]'
+    files = {"pyproject.toml": project, "src/__init__.py": "", "src/shop/__init__.py": "", "src/shop/jobs.py": JOBS}
+
+    python = installed(tmp_path, "shop", files)
+
+    assert python("import src.shop.jobs; print(src.__file__)").endswith("/app/src/__init__.py")
+
+
+@pytest.mark.slow
 def test_pbr_gets_the_version_from_git(tmp_path):
     files = {
         "setup.py": "import setuptools\nsetuptools.setup(setup_requires=['pbr'], pbr=True)\n",
