@@ -629,6 +629,20 @@ def test_lab_supplies_the_database_that_it_withholds(tmp_path, name, given, with
     assert ("lab_postgresql_password" in found.settings, name in found.variables()) == (True, True)
 
 
+def test_lab_gets_postgresql_for_the_cffi_driver(tmp_path):
+    found = inspect(tmp_path, application("os.getenv('DATABASE_URL')"), ["psycopg2cffi"], is_lab=True)
+
+    assert "lab_postgresql_password" in found.settings
+    assert "libpq-dev" in found.settings["celery_app_build_packages"]
+
+
+@pytest.mark.parametrize(("compiled", "needs_headers"), [(["psycopg2_binary"], True), (["SQLAlchemy"], False)])
+def test_binary_driver_without_a_wheel_gets_its_headers(compiled, needs_headers):
+    settings = native.debian_packages({"psycopg2-binary", "sqlalchemy"}, compiled)
+
+    assert ("libpq-dev" in settings["celery_app_build_packages"], "celery_app_packages" in settings) == (needs_headers, needs_headers)
+
+
 def test_blank_address_is_no_database(tmp_path):
     found = inspect(tmp_path, application("os.environ['DATABASE_URL']"), ["psycopg2"], variables={"DATABASE_URL": ""})
 

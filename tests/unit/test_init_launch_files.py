@@ -88,6 +88,46 @@ def test_compose_file_for_production_extends_the_base_file(tmp_path):
 
 
 @pytest.mark.parametrize(
+    "production",
+    [
+        "services:\n  web: {image: shop, command: gunicorn}",
+        "services:\n  web: {restart: always}",
+        "services:\n  worker: {image: shop, command: ./start.sh}",
+    ],
+)
+def test_compose_file_that_does_not_extend_the_base_worker_inherits_nothing(tmp_path, production):
+    base = compose("-P solo", f"environment: [{SETTINGS}=shop.docker]") + "  web: {image: shop}"
+
+    found = read(tmp_path, {"compose.yml": base, "compose.prod.yml": production, "prod.service": unit("-c 8")})
+
+    assert (found.question, [one.origin for one in found.workers]) == (None, ["prod.service"])
+    assert found.variables[SETTINGS] == {"shop.docker": "compose.yml"}
+
+
+def test_compose_service_with_its_own_image_inherits_the_command(tmp_path):
+    files = {"compose.yml": compose("-c 8"), "compose.prod.yml": "services:\n  worker: {image: shop-live, scale: 2}"}
+
+    (worker,) = read(tmp_path, files).workers
+
+    assert (worker.options["--concurrency"], worker.copies) == ("8", 2)
+
+
+@pytest.mark.parametrize(("profiles", "expected"), [("[prod]", ["8"]), ("[dev, prod]", ["8"]), ("[]", ["8"]), ("[test]", ["1", "8"])])
+def test_compose_profile_for_development_gives_way(tmp_path, profiles, expected):
+    other = f"  live: {{image: shop, command: celery -A shop worker -c 8, profiles: {profiles}}}"
+
+    found = read(tmp_path, {"compose.yml": compose("-c 1", "profiles: [dev]") + other})
+
+    assert [one.options["--concurrency"] for one in found.workers] == expected
+
+
+def test_beat_commands_that_lead_to_the_same_settings_raise_no_question(tmp_path):
+    files = {"Procfile": "b: celery -A shop beat", "beat.service": f"Environment={SETTINGS}=shop.live\nExecStart=celery -A shop.jobs beat"}
+
+    assert read(tmp_path, files, ["celery -A shop worker"]).question is None
+
+
+@pytest.mark.parametrize(
     ("name", "text"),
     [
         ("compose.yml", compose("-Q mail", "restart: always\t# also after a reboot")),

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from ..inventories.database_variables import database_role
 
-POSTGRESQL_DRIVERS = {"psycopg2", "psycopg2-binary", "psycopg", "psycopg-binary", "psycopg-c", "asyncpg", "pg8000"}
+POSTGRESQL_DRIVERS = {"psycopg2", "psycopg2-binary", "psycopg2cffi", "psycopg", "psycopg-binary", "psycopg-c", "asyncpg", "pg8000"}
 OTHER_DRIVERS = {"mysqlclient", "pymysql", "aiomysql", "asyncmy", "mysql-connector-python", "mariadb", "pyodbc", "oracledb", "pymongo"}
 #: The extensions that Debian packages separately and a lab can install, each with the releases that have it.
 LAB_EXTENSIONS = dict.fromkeys(("postgis", "postgis_raster", "postgis_topology"), ("bookworm", "trixie")) | {"vector": ("trixie",)}

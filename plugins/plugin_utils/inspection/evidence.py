@@ -16,7 +16,7 @@ from .commands import SETTINGS, Command
 from .launch_choice import DEVELOPMENT_RANK, Choice, rank
 from .launch_files import Service
 from .questions import InspectionError, Question, listed
-from .search import IGNORED
+from .search import DEVELOPMENT, IGNORED
 
 SAMPLE_FILE = re.compile(
     r"(?i)(?=(.*[/._-])?(dot)?envs?([/._-]|$))(?!.*\.(py|md|html)$).*(example|sample|template|tm?pl|dist|defaults)(?![a-z])"
@@ -138,7 +138,7 @@ def _services(found: Evidence, source: Path, names: Sequence[str]) -> tuple[dict
                 mentions_worker = mentions_worker or re.search("(?i)worker", text)
             if mentions_worker:
                 reasons[name] = reason
-    return {name: _with_base(name, services) for name in services}, reasons
+    return {name: _for_production(_with_base(name, services)) for name in services}, reasons
 
 
 def _with_base(name: str, services: Mapping[str, list[Service]]) -> list[Service]:
@@ -148,10 +148,20 @@ def _with_base(name: str, services: Mapping[str, list[Service]]) -> list[Service
     if not bases or path in bases or "compose" not in path.name:
         return own
     base = services[str(bases[0])]
-    is_complete = all(one.has_image for one in own) and any("celery" in line for one in own for line in one.commands)
-    if is_complete or {one.name for one in own}.isdisjoint(one.name for one in base):
+    celery_services = {one.name for one in base if any("celery" in line for line in one.commands)}
+    # The base file is often for development, so its workers must not gain the rank of a file that says nothing about them.
+    changed = [one for one in own if one.name in celery_services]
+    is_complete = all(one.has_image for one in own) and all(any(one.commands) for one in changed)
+    if is_complete or not changed:
         return own
     return launch_files.overlaid(base, own)
+
+
+def _for_production(services: list[Service]) -> list[Service]:
+    """Return a file's services without those that only Compose profiles for development start, unless they are its only workers."""
+    others = [one for one in services if not (one.profiles and all(map(DEVELOPMENT.search, one.profiles)))]
+    has_worker = any(re.search(r"\bcelery\b.*\bworker\b", line, re.DOTALL) for one in others for line in one.commands)
+    return others if has_worker else services
 
 
 def _variables(services: Mapping[str, list[Service]]) -> dict[str, dict[str, str]]:

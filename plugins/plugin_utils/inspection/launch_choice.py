@@ -61,8 +61,13 @@ def _effect(commands: Sequence[Command]) -> str:
     """Return a text that is equal for files that lead to the same inventory."""
     effects = []
     for command in commands:
-        module = command.application.partition(":")[0].removesuffix(".celery")
         settings, _ = workers.propose([command], sorted({"celery", *command.names("--queues")}))
+        if not command.is_worker:
+            # Beat runs with the workers' application and variables.
+            del settings["celery_worker_list"]
+            effects.append(repr(settings))
+            continue
+        module = command.application.partition(":")[0].removesuffix(".celery")
         selection = [sorted(command.names(option)) for option in ("--queues", "--exclude-queues")]
         for worker in settings["celery_worker_list"]:
             del worker["queues"]

@@ -50,6 +50,8 @@ class Service:
     copies: int | None = None
     #: Whether it says what to run its command in. A Compose service that does not is valid only on top of another file.
     has_image: bool = True
+    #: The Compose profiles that start it. Without any, it always starts.
+    profiles: list[str] = field(default_factory=list)
 
 
 def reader_of(file_name: str) -> Callable[[str], Iterator[Service]] | None:
@@ -74,6 +76,7 @@ def overlaid(base: Sequence[Service], overlay: Sequence[Service]) -> list[Servic
             below,
             commands=service.commands if any(service.commands) else below.commands,
             variables=below.variables | service.variables,
+            profiles=service.profiles or below.profiles,
             copies=below.copies if service.copies is None else service.copies,
         )
     return list(merged.values())
@@ -226,7 +229,8 @@ def _service(name: str, service: Mapping[str, Any], replicas: object) -> Service
     context = build.get("context", "") if isinstance(build, Mapping) else build
     copies = service.get("scale", _mapping(service.get("deploy")).get("replicas", replicas))
     has_image = not {"image", "build", "extends"}.isdisjoint(service)
-    return Service(name, [command], _assignments(words), str(context), _copies(copies), has_image)
+    profiles = list(map(str, service["profiles"])) if isinstance(service.get("profiles"), list) else []
+    return Service(name, [command], _assignments(words), str(context), _copies(copies), has_image, profiles)
 
 
 def _script(text: str) -> Iterator[Service]:

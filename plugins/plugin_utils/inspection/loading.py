@@ -249,7 +249,10 @@ def _required(
     while report.error and len(values) < MAX_VARIABLES:
         for names in filter(None, _missing(installation, report, values)):
             more = values | {name: _value(name, installation) for name in names}
-            if (attempt := probe(more)).failure != report.failure:
+            attempt = probe(more)
+            # A refused write may be unrelated to these variables, so a new error that names one is the guess's own fault.
+            is_provoked = READ_ONLY in report.error and any(name in attempt.failure for name in names)
+            if attempt.failure != report.failure and not is_provoked:
                 values, report = more, attempt
                 break
         else:

@@ -14,6 +14,7 @@ DEBIAN_PACKAGES: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
     "psycopg": ((), ("libpq5",)),
     "psycopg-c": ((*COMPILER, "libpq-dev"), ("libpq5",)),
     "psycopg2": ((*COMPILER, "libpq-dev"), ("libpq5",)),
+    "psycopg2cffi": ((*COMPILER, "libpq-dev"), ("libpq5",)),
     "python-ldap": ((*COMPILER, "libldap-dev", "libsasl2-dev"), ("ldap-utils",)),
     "python-magic": ((), ("file",)),
     "uwsgi": (COMPILER, ()),
@@ -37,10 +38,14 @@ def with_binary_drivers(requirements: str) -> str:
     return COMPILED_DRIVER.sub(replace, requirements)
 
 
-def debian_packages(names: Collection[str], *, compiles: bool = False) -> dict[str, list[str]]:
-    """Return the inventory's settings for the Debian packages that these Python packages need. `compiles` adds a compiler."""
+def debian_packages(names: Collection[str], compiled: Collection[str] = ()) -> dict[str, list[str]]:
+    """Return the inventory's settings for the Debian packages that these Python packages need. `compiled` has those without a wheel."""
+    # Without a wheel for the hosts' Python, a binary variant is built like the plain package.
+    built = set(map(project_name, compiled))
+    names = {name.removesuffix("-binary") if name in built else name for name in names}
     needed = [packages for name, packages in DEBIAN_PACKAGES.items() if name in names and f"{name}-binary" not in names]
-    needed += [((*COMPILER, "g++"), ())] * compiles
+    if compiled:
+        needed.append(((*COMPILER, "g++"), ()))
     settings = {
         "celery_app_build_packages": sorted({package for build, _ in needed for package in build}),
         "celery_app_packages": sorted({package for _, run in needed for package in run}),

@@ -111,7 +111,7 @@ def _source(proposal: Proposal, installation: Installation, findings: Findings, 
         settings["celery_app_requirements"] = installation.requirements_file or f"{{{{ inventory_dir }}}}/{name}-pins.txt"
     # Wheels from an index are tagged manylinux.
     compiled = [one.name for one in installation.distributions() if re.search(r"(?m)^Tag: .*-linux_", one.read_text("WHEEL") or "")]
-    settings |= installation.lock_settings | native.debian_packages(installation.packages, compiles=bool(compiled))
+    settings |= installation.lock_settings | native.debian_packages(installation.packages, compiled)
     if "django.contrib.gis.gdal" in loaded.plain.modules:
         proposal.add("celery_app_packages", "gdal-bin")
     if compiled:
