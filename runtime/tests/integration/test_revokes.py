@@ -136,6 +136,13 @@ def test_work_that_is_sent_anew_runs_after_a_restart(shop):
     assert ran(shop) == ["new ID", "new stamp"]
 
 
+@pytest.mark.parametrize("shop", ["redis"], indirect=True)
+def test_sender_whose_clock_is_ahead_revokes_its_own_task(shop):
+    ahead = "import time; clock = time.time; time.time = lambda: clock() + 600"
+    run(shop, f"{ahead}; app.send_task('note', ('revoked',), queue='later').revoke(); app.send_task('note', ('wanted',), queue='later')")
+    assert_only_the_wanted_task_runs(shop)
+
+
 def test_later_steps_of_existing_workflows_stay_revoked(shop, redis_url):
     shop.set(result_backend=f"{redis_url}/1")
     sent = float(run(shop, WORKFLOWS).stdout)

@@ -148,7 +148,8 @@ class RedisRevokes:
         with client:
             for batch in _batches(revokes):
                 pairs = ((revoke, "" if when is None else round(when * MICROSECONDS)) for revoke, when in batch.items())
-                REVOKE.run(client, [self._key], layout.MAX_REVOKES, *chain.from_iterable(pairs))
+                now = round(time.time() * MICROSECONDS)
+                REVOKE.run(client, [self._key], layout.MAX_REVOKES, now, *chain.from_iterable(pairs))
             if problem := self._replicas.problem(client):
                 raise OperationalError(problem)
 
