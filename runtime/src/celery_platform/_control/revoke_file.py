@@ -44,20 +44,22 @@ class RevokeFile:
         """Append new revokes. If the file has grown too long, replace it with all known revokes."""
         try:
             if self._lines + len(new) <= 2 * layout.MAX_REVOKES:
-                _write(self._path, "a", new)
+                # A disk flush for each revoke would stall the event loop. After a power failure, the broker supplies the last ones.
+                with self._path.open("a", encoding="utf-8") as file:
+                    file.write(_text(new))
                 self._lines += len(new)
             else:
                 temporary = self._path.with_name(f"new-{self._path.name}")
-                _write(temporary, "w", known)
+                with temporary.open("w", encoding="utf-8") as file:
+                    file.write(_text(known))
+                    file.flush()
+                    os.fsync(file.fileno())
                 temporary.replace(self._path)
                 self._lines = len(known)
         except OSError as error:
             logger.error("Cannot save this worker's copy of the revokes: %s", error)
 
 
-def _write(path: Path, mode: str, revokes: Revokes) -> None:
-    with path.open(mode, encoding="utf-8") as file:
-        # The line break comes first, to end a damaged line.
-        file.writelines(f"\n{when} {revoke}" for revoke, when in revokes.items())
-        file.flush()
-        os.fsync(file.fileno())
+def _text(revokes: Revokes) -> str:
+    # The line break comes first, to end a damaged line.
+    return "".join(f"\n{when} {revoke}" for revoke, when in revokes.items())

@@ -49,6 +49,8 @@ LOAD_COMMAND = "load_revokes"
 RETRY_INTERVAL = 5
 #: The most seconds between a busy worker's checks of Redis, which drops broadcasts until a subscription is complete.
 POLL_INTERVAL = 1
+#: The most revokes that a worker knows beyond the limit. Finding the oldest takes too long to do it for each new revoke.
+MAX_EXCESS = 500
 
 #: The revokes that the worker of this process knows.
 _known: Revokes = {}
@@ -60,6 +62,11 @@ def is_revoked(headers: Mapping[str, Any]) -> bool:
     if _known and revoke_rules.is_revoked(headers, _known, encode):
         return True
     return _digests.match(headers)
+
+
+def _forget_oldest() -> None:
+    for oldest in heapq.nsmallest(len(_known) - layout.MAX_REVOKES, _known, key=_known.__getitem__):
+        del _known[oldest]
 
 
 def _process_start() -> float:
@@ -108,8 +115,8 @@ class _Copies:
                 # As if the worker had not missed the broadcast.
                 state.revoked.add(entry)
         _known.update(new)
-        for oldest in heapq.nsmallest(len(_known) - layout.MAX_REVOKES, _known, key=_known.__getitem__):
-            del _known[oldest]
+        if len(_known) > layout.MAX_REVOKES + MAX_EXCESS:
+            _forget_oldest()
         if self._file:
             self._file.add(new, _known)
 
@@ -117,6 +124,8 @@ class _Copies:
         """Apply and return the stored revokes. Raises BROKER_ERRORS."""
         stored = self.store.read(wait, partial(_keep_alive, consumer))
         self.learn(stored)
+        # The revokes that the broker has dropped at its limit are not lost.
+        _forget_oldest()
         if isinstance(self.store, RedisRevokes):
             _digests.read(self.store.client, self._prefix)
         return stored

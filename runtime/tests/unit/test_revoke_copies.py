@@ -1,0 +1,50 @@
+"""A flood of revokes neither stalls a worker's event loop nor grows without limit."""
+
+import os
+from unittest.mock import Mock
+
+import pytest
+
+from celery_platform._control import revokes
+from celery_platform._core import layout
+
+LIMIT = 1000
+
+
+class CountedTime(float):
+    comparisons = 0
+
+    def __lt__(self, other):
+        CountedTime.comparisons += 1
+        return super().__lt__(other)
+
+
+@pytest.fixture
+def copies(monkeypatch, tmp_path):
+    monkeypatch.setattr(layout, "MAX_REVOKES", LIMIT)
+    monkeypatch.setattr(revokes, "_known", {})
+    monkeypatch.setenv("STATE_DIRECTORY", str(tmp_path))
+    copies = revokes._Copies(Mock(), "")
+    copies.open_file("one@here")
+    return copies
+
+
+def flood(copies, count):
+    for number in range(count):
+        copies.learn({str(number): CountedTime(number)})
+
+
+def test_single_revoke_costs_no_scan_and_no_disk_flush(copies, monkeypatch):
+    monkeypatch.setattr(os, "fsync", fsync := Mock())
+    monkeypatch.setattr(CountedTime, "comparisons", 0)
+    flood(copies, 3 * LIMIT)
+    assert CountedTime.comparisons < 100 * LIMIT
+    assert fsync.call_count < 5
+    assert len(revokes._known) < 2 * LIMIT
+
+
+def test_revokes_that_the_broker_has_dropped_do_not_count_as_lost(copies):
+    flood(copies, LIMIT + 10)
+    copies.store.read.return_value = newest = {str(number): number for number in range(10, LIMIT + 10)}
+    copies.load(Mock(), 0)
+    assert revokes._known == newest
