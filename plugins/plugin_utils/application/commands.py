@@ -19,13 +19,15 @@ OPERATOR = re.compile(r"(?<!\S)\d?[<>|&]+|&&|;(?!\S)")
 SUBSTITUTION = re.compile(r"(?<!\\)(?:\$\(|`)")
 HOME_DIRECTORY = re.compile(r"(?<!\S)~(?=[\w-]*/|\s|$)")
 WILDCARD = re.compile(r"[*?]|\[(?=\w-\w\]|\d+\])|\{(?=[^{}]*,[^{}]*\})")
-#: An option, an assignment or a URL. A shell would find no file for it, and would pass it on unchanged.
-NO_PATH = re.compile(r"-.*|.*(=|://).*")
+#: An option, an anchored regular expression, an assignment, or an address. A shell would find no file, and pass the word on unchanged.
+NO_PATH = re.compile(r"[-^].*|.*[=:].*")
 FILE_PATTERN = re.compile(r"[^.]*\*[^.]*\.\w+")
 #: Options whose program expands the pattern itself.
-PATTERN_OPTION = re.compile(r"-i|-i?(name|path|wholename|regex)|--[\w-]*(clude|ignore|pattern|glob|match|filter)[\w-]*")
+PATTERN_OPTION = re.compile(r"-i|-i?(name|path|wholename|regex)|--[\w-]*(clude|ignore|pattern|glob|match|filter|wildcards)[\w-]*")
 #: Programs whose arguments are paths, even without a slash.
 FILE_PROGRAMS = {"cat", "chmod", "chown", "cp", "gzip", "ln", "ls", "mkdir", "mv", "rm", "rmdir", "tar", "touch"}
+#: The options whose argument is SQL or JavaScript, in which a backtick is a quote.
+CODE_OPTION = re.compile(r"\s(-e|--(execute|eval|command))[\s=]+\"")
 #: The variables that every command has, apart from the application's.
 SYSTEM_VARIABLES = {"CREDENTIALS_DIRECTORY", "HOME", "PATH", "PWD", "TMPDIR", "USER"}
 VARIABLE = re.compile(r"(?<!\\)\$\{?([A-Za-z_]\w*)")
@@ -47,14 +49,19 @@ def invalid_commands(commands: Iterable[str]) -> list[str]:
 
 
 def _scripts(command: str) -> list[str]:
-    """Return the arguments of `-c`, which have their own interpreter, as in `sh -c` and `python -c`.
+    """Return the arguments that have their own interpreter, as in `sh -c`, `python -c` and `ssh`.
 
     Unless a shell gets it, an argument that starts with a variable is a value, as in `alembic -c $CONFIG`.
     """
     words = _words(command)
-    has_shell = any(PurePath(word).name in SHELLS for word in words)
-    arguments = [argument for option, argument in pairwise(words) if re.fullmatch(r"-[a-z]*c", option)]
-    return [argument for argument in arguments if has_shell or not argument.startswith("$")]
+    programs = [PurePath(word).name for word in words]
+    if programs[:1] == ["ssh"]:
+        return words[1:]
+    if SHELLS.isdisjoint(programs):
+        return [argument for option, argument in pairwise(words) if re.fullmatch(r"-[a-z]*c", option) and not argument.startswith("$")]
+    # A shell's script is its first operand, and further options may follow `-c`.
+    starts = [index for index, word in enumerate(words) if re.fullmatch(r"-[a-zA-Z]*c[a-zA-Z]*", word)]
+    return [next((word for word in words[start:] if not word.startswith("-")), "") for start in starts]
 
 
 def _path_wildcards(unquoted: str) -> Iterator[str]:
@@ -63,7 +70,8 @@ def _path_wildcards(unquoted: str) -> Iterator[str]:
     for previous, word in pairwise(words):
         if NO_PATH.fullmatch(word):
             continue
-        is_file = "/" in word or (FILE_PATTERN.fullmatch(word) and not previous.startswith("-"))
+        # Build tools expand `**` themselves, and sh does not.
+        is_file = "**" not in word and ("/" in word or (FILE_PATTERN.fullmatch(word) and not previous.startswith("-")))
         is_pattern = PATTERN_OPTION.fullmatch(previous)
         if (PurePath(words[0]).name in FILE_PROGRAMS or is_file) and not is_pattern:
             yield from WILDCARD.findall(word)
@@ -82,7 +90,8 @@ def shell_syntax(commands: Iterable[str], variables: Iterable[str]) -> list[str]
         double_quoted = " ".join(text for text in QUOTED.findall(command) if text.startswith('"'))
         found += OPERATOR.findall(FIND_TERMINATOR.sub(r"\1", unquoted))
         found += SUBSTITUTION.findall(unquoted)
-        found += [start for start in SUBSTITUTION.findall(double_quoted) if start not in scripts]
+        interpreted = scripts + ("`" if CODE_OPTION.search(command) else "")
+        found += [start for start in SUBSTITUTION.findall(double_quoted) if start not in interpreted]
         found += HOME_DIRECTORY.findall(unquoted)
         found += _path_wildcards(unquoted)
         names = [name for name in VARIABLE.findall(unquoted) if name in known or name.isupper()]
