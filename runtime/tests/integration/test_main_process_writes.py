@@ -384,6 +384,7 @@ def test_permanent_error_is_logged_and_settles_the_message(shop):
 
 def test_state_only_moves_forward(shop):
     errback = shop.app.signature("touch", immutable=True, task_id="errback")
+    shop.configure(worker_lost_wait=0.5)
     with shop.worker("--concurrency=3"):
         shop.app.send_task("poll", task_id="poll")
         shop.app.send_task("charge", task_id="charge", link_error=errback)

@@ -45,13 +45,14 @@ def test_a_task_does_not_fail_while_the_result_backend_is_away(site: Site, redis
         results = [app.send_task("slow"), app.send_task("slow")]
         wait_for("the first one's start", (site.folder / "started").exists)
         redis.Redis(port=port).shutdown()
-        wait_for("tries", lambda: "Failed operation _store_result. Retrying" in site.log())
+        wait_for("a waiting outcome", lambda: "waits in the broker" in site.log())
         with lasting_redis(port, tmp_path):
             assert [result.get(timeout=30) for result in results] == ["done", "done"]
     assert "dead letter" not in site.log()
 
 
 CHORD = """
+import os
 import redis
 from celery import VERSION, Celery
 from celery.backends.redis import RedisBackend
@@ -61,7 +62,7 @@ store = RedisBackend.store_result
 
 def refuse_and_store(backend, task, result, *arguments, **options):
     # Before it is stored, and before its chord counts it.
-    refused = int(result == "part 1")
+    refused = int(result == "part 1" and not os.path.exists("repaired"))
     backend.client.config_set("min-replicas-to-write", refused)
     told = store(backend, task, result, *arguments, **options)
     backend.client.config_set("min-replicas-to-write", refused)
@@ -88,9 +89,9 @@ def test_a_master_that_misses_its_replicas_fails_no_task(site: Site, redis_url: 
     app = site.producer()
     with lasting_redis(port, tmp_path), site.worker("--queues=default", "--concurrency=1"), redis.Redis(port=port) as master:
         result = chord([app.signature("part", (number,)) for number in (1, 2)], app=app)(app.signature("whole"))
-        for refused in ("Failed operation _store_result. Retrying", "Retrying in 7 s: NOREPLICAS"):
-            wait_for(refused, lambda refused=refused: refused in site.log())
-            master.config_set("min-replicas-to-write", 0)
+        wait_for("a waiting outcome", lambda: "waits in the broker" in site.log(), why=site.log)
+        (site.folder / "repaired").touch()
+        master.config_set("min-replicas-to-write", 0)
         assert result.get(timeout=30) == ["part 1", "part 2"]
     assert "dead letter" not in site.log()
 

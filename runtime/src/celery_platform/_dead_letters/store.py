@@ -15,6 +15,7 @@ from kombu.utils import json
 
 from celery_platform._brokers import broadcast
 from celery_platform._brokers.routing import DIRECT_SUFFIX
+from celery_platform._core.layout import OUTCOMES
 from celery_platform._core.messages import MAX_ERROR_LENGTH, MAX_TRACEBACK_LENGTH, shortened, storable, validate_fields
 from celery_platform._core.outcomes import CHORD_INCOMPLETE
 from celery_platform._dead_letters.model import (
@@ -125,7 +126,7 @@ class DocumentStore:
             logger.error("Cannot replay dead letter %r, because its chord cannot complete. Send the chord again.", letter.id)
             return False
         to_workers = letter.original.exchange == broadcast.EXCHANGE or letter.original.queue.endswith(DIRECT_SUFFIX)
-        if letter.original.queue not in self.app.amqp.queues and not to_workers:
+        if letter.original.queue not in (*self.app.amqp.queues, OUTCOMES) and not to_workers:
             text = "Cannot replay dead letter %r, so it remains stored: no worker reads the queue %r. Declare that queue again first."
             logger.error(text, letter.id, letter.original.queue)
             return False

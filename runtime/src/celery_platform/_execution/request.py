@@ -29,6 +29,7 @@ from celery_platform._core.outcomes import FAILED, REJECTED, TIME_LIMIT, WORKER_
 from celery_platform._dead_letters.model import RUNS_HEADER, SINCE_HEADER
 from celery_platform._execution import attempts, subprocesses
 from celery_platform._execution.attempts import AttemptState, finished_attempts
+from celery_platform._results import ordering
 from celery_platform.exceptions import PlatformError
 
 if TYPE_CHECKING:
@@ -132,7 +133,8 @@ class CountedRequest(Request):
             # Read by _results/chords.py.
             self._delivery_info["replayed"] = True
         # The first redelivery has no such header. Assume that the broker waited as long as it can before redelivering.
-        self.since = float(self._request_dict.pop(SINCE_HEADER, self.received - 2 * self.consumer.visibility_timeout))
+        earliest = max(self.received - 2 * self.consumer.visibility_timeout, ordering.sent_time(self._request_dict.get("properties")) or 0)
+        self.since = float(self._request_dict.pop(SINCE_HEADER, earliest))
         # Removed from the task's headers, so that a retry starts a new count.
         self.earlier_runs = int(self._request_dict.pop(RUNS_HEADER, 0))
         self.runs = self.earlier_runs

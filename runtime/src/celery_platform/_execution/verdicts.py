@@ -17,6 +17,7 @@ from celery_platform._core import outcomes
 from celery_platform._core.constants import IGNORED_EVENT, REPLACED_EVENT
 from celery_platform._core.outcomes import Outcome, Verdict
 from celery_platform._observability.run_recorder import note_run
+from celery_platform._results import ordering
 
 
 def install() -> None:
@@ -97,8 +98,11 @@ class _JudgedRequest(Request):
         self.send_event("task-failed", exception=repr(outcomes.verdict_of(self).exception), traceback=traceback)
 
     def _success_was_stored(self) -> Any:
-        if success := super()._success_was_stored():
-            outcomes.record(self, outcomes.SUCCEEDED)
+        success = super()._success_was_stored()
+        # Celery 5.7 would drop a killed task whose ID has had an earlier success.
+        if not success or ordering.stored_at(self.task.backend, success) < (self.time_start or 0):
+            return False
+        outcomes.record(self, outcomes.SUCCEEDED)
         return success
 
     def send_event(self, type: str, **fields: Any) -> Any:

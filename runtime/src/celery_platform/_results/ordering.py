@@ -51,12 +51,17 @@ def _record_beginning(task: Task, task_id: str, **_: object) -> None:
     setattr(request, SINCE, _earliest_run(request))
 
 
+def sent_time(properties: Mapping[str, Any] | None) -> float | None:
+    """Return the Unix time at which a request's task or workflow was sent, if its sender has recorded that."""
+    sent = (properties or {}).get(CREATED_HEADER)
+    return sent if isinstance(sent, float) else None
+
+
 def _earliest_run(request: object) -> float:
     """Return the Unix time before which no run of a message has ended. Only a redelivered message has had an earlier run."""
     delivery = getattr(request, "delivery_info", None) or {}
-    properties = getattr(request, "properties", None) or {}
-    sent = properties.get(CREATED_HEADER) if delivery.get("redelivered") else None
-    return sent if isinstance(sent, float) else time.time()
+    sent = sent_time(getattr(request, "properties", None)) if delivery.get("redelivered") else None
+    return sent or time.time()
 
 
 def record_own_state(task_id: str, state: str) -> None:
