@@ -6,6 +6,7 @@ import json
 import re
 import signal
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import pytest
 import redis
@@ -14,7 +15,7 @@ from celery.app.task import Context
 from celery.canvas import Signature
 
 from celery_platform._compat import extensions
-from celery_platform._results import chords
+from celery_platform._results import chords, redis_chords
 from celery_platform._results.redis_chords import ChordBackend
 from celery_platform._results.retries import is_outage
 from support.sentinels import Servers
@@ -315,9 +316,19 @@ def test_results_of_a_failed_chord_expire_and_a_later_replay_leaves_a_dead_lette
     assert [server.get(key) for key in server.keys("*")] == [b"done"]
 
 
-def test_only_the_sender_sets_the_size_of_a_chord(chord_backend, redis_url):
+def test_application_can_set_the_size_of_a_chord_itself(chord_backend, redis_url):
     backend = chord_backend(f"{redis_url}/1")
-    with ThreadPoolExecutor() as worker:
+    with ThreadPoolExecutor() as other_thread:
+        other_thread.submit(backend.set_chord_size, "header", 1).result()
+    backend.mark_as_done("A", "A", Context(id="A", group="header", chord=backend.body))
+
+    assert backend.events == [["A"]]
+
+
+def test_only_the_sender_sets_the_size_of_a_chord(chord_backend, redis_url, monkeypatch):
+    backend = chord_backend(f"{redis_url}/1")
+    with ThreadPoolExecutor() as worker, monkeypatch.context() as patch:
+        patch.setattr(redis_chords, "get_current_worker_task", lambda: SimpleNamespace(request=Context(_body_has_ended=True)))
         worker.submit(backend.set_chord_size, "header", 1).result()
     finish(backend, "A")
     for size in (2, 1):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -147,3 +148,53 @@ def test_outcome_that_waits_too_long_becomes_a_dead_letter_for_a_replay(site: Si
             cli(site, "dead-letters", "replay", "--all", "--yes")
             wait_for("the state", lambda: app.backend.get_state("returns") == "SUCCESS", why=site.log)
     assert (site.folder / "runs").read_text().split() == ["returns"]
+
+
+REPORTS = """
+import time
+from shop import app
+
+@app.task(name="report", ignore_result=True)
+def report():
+    time.sleep(600)
+
+@app.task(name="export")
+def export():
+    raise ValueError("no data")
+
+@app.task(name="errback", ignore_result=True)
+def errback(request, error, traceback):
+    with open("errbacks", "a") as file:
+        print(request.id, file=file)
+"""
+
+
+@pytest.mark.parametrize("port", ["redis", "rabbitmq"], indirect=True)
+def test_busy_worker_gives_its_outcome_back(site: Site, port: int, tmp_path: Path) -> None:
+    (site.folder / "reports.py").write_text(REPORTS)
+    app = site.producer()
+    app.backend.on_task_call = lambda *_: None
+    with site.worker("--without-mingle", "--include=reports", "--hostname=busy@shop") as busy:
+        app.send_task("shop.run", ["returns"], task_id="returns")
+        app.send_task("report")
+        wait_for("the report", lambda: "Task report[" in site.log(), why=site.log)
+        wait_for("the outcome", lambda: "store_outcome[" in site.log().partition("Task report[")[2], why=site.log)
+        with lasting_redis(port, tmp_path), site.worker("--without-mingle"):
+            wait_for("the state", lambda: app.backend.get_state("returns") == "SUCCESS", why=site.log)
+        busy.send_signal(signal.SIGQUIT)
+
+
+@pytest.mark.parametrize("port", ["redis"], indirect=True)
+def test_worker_that_lacks_a_task_passes_its_outcome_on(site: Site, port: int, tmp_path: Path) -> None:
+    (site.folder / "reports.py").write_text(REPORTS)
+    app = site.producer()
+    app.backend.on_task_call = lambda *_: None
+    with site.worker("--without-mingle", "--include=reports"):
+        app.send_task("export", task_id="export", link_error=app.signature("errback"))
+        wait_for("the dead letter", lambda: "stored as a dead letter" in site.log(), why=site.log)
+    earlier = len(site.log())
+    with lasting_redis(port, tmp_path):
+        with site.worker("--without-mingle"):
+            wait_for("the outcome", lambda: "] ignored" in site.log()[earlier:], why=site.log)
+        with site.worker("--without-mingle", "--include=reports"):
+            wait_for("the errback", (site.folder / "errbacks").exists, why=site.log)

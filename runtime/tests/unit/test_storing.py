@@ -105,6 +105,14 @@ def test_failure_that_is_reported_twice_calls_its_errback_once(backend, seen):
     assert seen.called == ["errback"]
 
 
+def test_client_can_pass_a_request_by_position(backend):
+    client = extensions.subclass(Backend, [chords._EndingBackend])(app=backend.app, backend="memory")
+    client.mark_as_failure("failed", KeyError(), None, Context(id="failed"))
+    client.mark_as_revoked("revoked", "cancelled", Context(id="revoked"))
+
+    assert (client.get_state("failed"), client.get_state("revoked")) == ("FAILURE", "REVOKED")
+
+
 def test_failed_attempts_speak_for_later_outcomes(backend, seen):
     backend.is_down = True
     for _ in range(50):
@@ -151,8 +159,13 @@ def test_unreachable_header_tasks_are_counted(backend, seen, state, value):
         return backend.app.signature("step", task_id=name)
 
     place = {"chord": task("body"), "group_id": "header"}
-    steps = [group(task("left"), task("right")).set(**place), chord([task("inner")], task("inner body")).set(**place), task("no member")]
+    steps = [
+        group(task("left"), task("right")).set(**place),
+        chord([task("inner")], task("inner body")).set(**place),
+        chord([task("inner")], task("placed body").set(**place)),
+        task("no member"),
+    ]
 
     getattr(backend, storing.METHODS[state])("task", value, request=run(chain=json.loads(json.dumps(steps))))
 
-    assert set(seen.counted) == {("left", state), ("right", state), ("inner body", state)}
+    assert set(seen.counted) == {("left", state), ("right", state), ("inner body", state), ("placed body", state)}

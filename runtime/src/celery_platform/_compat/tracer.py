@@ -19,6 +19,7 @@ from celery import Celery, Task, bootsteps, signals
 from celery.app.trace import task_has_custom
 
 from celery_platform._core import patches
+from celery_platform._core.constants import BUILT_IN_PREFIXES
 from celery_platform.exceptions import UnsupportedVersion
 
 if TYPE_CHECKING:
@@ -140,3 +141,21 @@ def _with_layers(build_tracer: Callable[..., Any]) -> Callable[..., Any]:
         return tracer
 
     return build_with_layers
+
+
+def noting_end(task: Task, run: Body) -> Body:
+    """A layer that `is_continuing` needs."""
+
+    def run_and_note_end(*args: Any, **kwargs: Any) -> Any:
+        try:
+            return run(*args, **kwargs)
+        finally:
+            task.request._body_has_ended = True
+
+    return run_and_note_end
+
+
+def is_continuing(task: Task) -> bool:
+    """Return whether Celery, and not the running task's own code, is sending the next steps of a workflow."""
+    # Built-in tasks, such as `celery.chord_unlock`, do that in their bodies.
+    return bool(task.request.get("_body_has_ended") or task.name.startswith(BUILT_IN_PREFIXES))

@@ -16,7 +16,6 @@ from celery.app.amqp import AMQP
 from celery.worker.request import Request
 
 from celery_platform._compat import extensions, tracer
-from celery_platform._core.constants import BUILT_IN_PREFIXES
 from celery_platform._core.revoke_rules import CREATED_HEADER
 
 
@@ -30,7 +29,7 @@ def install_worker(app: Celery) -> None:
 
     def watch_tasks(**_: object) -> None:
         for task in app.tasks.values():
-            tracer.wrap(task, _noting_end)
+            tracer.wrap(task, tracer.noting_end)
 
     signals.worker_init.connect(watch_tasks, weak=False)
     extensions.add("request", _DatedRequest, app)
@@ -61,21 +60,10 @@ def _continues(task: Task, headers: Mapping[str, Any]) -> bool:
     request = task.request
     if request.is_eager:
         return False
-    # After the body, Celery sends the workflow's next steps. Built-in tasks, such as `celery.chord_unlock`, do that in their bodies.
-    if request.get("_body_has_ended") or task.name.startswith(BUILT_IN_PREFIXES):
+    if tracer.is_continuing(task):
         return True
     is_replacement = (headers.get("replaced_task_nesting") or 0) > (request.get("replaced_task_nesting") or 0)
     return bool(is_replacement or headers.get("id") == request.id)
-
-
-def _noting_end(task: Task, run: tracer.Body) -> tracer.Body:
-    def run_and_note_end(*args: Any, **kwargs: Any) -> Any:
-        try:
-            return run(*args, **kwargs)
-        finally:
-            task.request._body_has_ended = True
-
-    return run_and_note_end
 
 
 class _DatedRequest(Request):

@@ -47,13 +47,13 @@ def replay_time(backend: Backend) -> int:
 class _EndingBackend(extensions.Wrapper):
     """Counts the header tasks that will never be sent, because an earlier step has ended. Celery does so only for a chain's failure."""
 
-    def mark_as_failure(self, task_id: str, exc: Any, *args: Any, request: Any = None, **options: Any) -> None:
-        super().mark_as_failure(task_id, exc, *args, request=request, **options)
+    def mark_as_failure(self, task_id: str, exc: Any, traceback: Any = None, request: Any = None, *args: Any, **options: Any) -> None:
+        super().mark_as_failure(task_id, exc, traceback, request, *args, **options)
         steps = [step for step in getattr(request, "chain", None) or () if step.get("subtask_type")]
         self._end_steps(steps, states.FAILURE, exc)
 
-    def mark_as_revoked(self, task_id: str, reason: Any = "", *args: Any, request: Any = None, **options: Any) -> None:
-        super().mark_as_revoked(task_id, reason, *args, request=request, **options)
+    def mark_as_revoked(self, task_id: str, reason: Any = "", request: Any = None, *args: Any, **options: Any) -> None:
+        super().mark_as_revoked(task_id, reason, request, *args, **options)
         self._end_steps(getattr(request, "chain", None) or [], states.REVOKED, TaskRevokedError(reason))
 
     def chord_error_from_stack(self, callback: Signature, exc: Any = None) -> Any:
@@ -68,16 +68,15 @@ class _EndingBackend(extensions.Wrapper):
 
     def _end_steps(self, steps: list[Any], state: str, error: Exception) -> None:
         for step in steps:
-            if not step["options"].get("chord"):
-                continue
-            for task in _last_tasks(maybe_signature(step, app=self.app)):
-                place = step["options"] | task.options
-                request = Context(id=task.id, group=place.get("group_id"), group_index=place.get("group_index"), chord=place["chord"])
-                super().mark_as_failure(task.id, error, request=request, state=state)
+            for task_id, place in _last_tasks(maybe_signature(step, app=self.app), {}):
+                if task_id and place.get("chord"):
+                    request = Context(id=task_id, group=place.get("group_id"), group_index=place.get("group_index"), chord=place["chord"])
+                    super().mark_as_failure(task_id, error, request=request, state=state)
 
 
-def _last_tasks(step: Signature) -> Iterator[Signature]:
-    """Yield the tasks whose results make up the result of a step."""
+def _last_tasks(step: Signature, inherited: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yield the ID and the options of each task whose result is a part of a step's result."""
+    options = inherited | step.options
     if isinstance(step, chord):
         parts = [step.body]
     elif isinstance(step, _chain):
@@ -85,10 +84,10 @@ def _last_tasks(step: Signature) -> Iterator[Signature]:
     elif isinstance(step, group):
         parts = step.tasks
     else:
-        yield step
+        yield step.id, options
         return
-    for part in parts:
-        yield from _last_tasks(maybe_signature(part, app=step.app))
+    for part in filter(None, parts):
+        yield from _last_tasks(maybe_signature(part, app=step.app), options)
 
 
 def members_of(result: AsyncResult | ResultSet) -> Iterator[AsyncResult]:

@@ -48,14 +48,13 @@ class _PolledChords(extensions.Wrapper):
             if is_open and not self._restore_group(done_id):
                 chords.abandon(self, request, has_failed=True)
             return
-        # Replays begin with the first task, so the search from the last ends at once.
-        found = (member.state for member in reversed(list(chords.members_of(header))))
-        obstacle = next((state for state in found if state != states.SUCCESS), None)
-        if obstacle == states.PENDING:
-            chords.abandon(self, request, has_failed=True)
-        elif obstacle is None:
-            with self.ResultSession() as session:
-                groups = session.query(self.taskset_cls)
-                if groups.filter_by(taskset_id=failed_id).update({"taskset_id": done_id}):
+        ids = {member.id for member in chords.members_of(header)}
+        with self.ResultSession() as session:
+            stored = session.query(self.task_cls).filter(self.task_cls.task_id.in_(ids))
+            is_complete = stored.count() == len(ids)
+            if is_complete and not stored.filter(self.task_cls.status != states.SUCCESS).count():
+                if session.query(self.taskset_cls).filter_by(taskset_id=failed_id).update({"taskset_id": done_id}):
                     chords.send_body(self, request, partial(chords.joined, self, header), has_failed=True)
                 session.commit()
+        if not is_complete:
+            chords.abandon(self, request, has_failed=True)

@@ -7,7 +7,7 @@ import time
 from dataclasses import dataclass, field
 from typing import Any
 
-from celery import states
+from celery import Celery, states
 from celery.app.task import Context
 from celery.backends.base import Backend
 from celery.result import result_from_tuple
@@ -20,6 +20,8 @@ from celery_platform._core.layout import OUTCOMES
 from celery_platform._results import ordering
 from celery_platform._serialization.keyring import RESULT, bound_to
 
+#: How often workers that lack a task pass its outcome on. A new release may have removed the task from all of them.
+MAX_PASSES = 20
 #: The attributes of a request that result backends, chords and errbacks read.
 REQUEST_FIELDS = (
     *("id", "task", "argsrepr", "kwargsrepr", "retries", "hostname", "delivery_info", "ignore_result", "periodic_task_name"),
@@ -102,7 +104,13 @@ class Outcome:
             "since": self.since,
             "due": self.due,
             "called": self.called,
+            "passes": MAX_PASSES if getattr(self.request, "task", None) in backend.app.tasks else 0,
         }
-        # Logs and events must not show the task's arguments and result.
-        shown = repr((self.task_id, self.state))
-        backend.app.send_task(STORE_OUTCOME, [document], queue=Queue(OUTCOMES), ignore_result=True, add_to_parent=False, argsrepr=shown)
+        send(backend.app, document)
+
+
+def send(app: Celery, document: dict[str, Any]) -> None:
+    """Send the message of an outcome. Raises the errors of `send_task`."""
+    # Logs and events must not show the task's arguments and result.
+    shown = repr((document["id"], document["state"]))
+    app.send_task(STORE_OUTCOME, [document], queue=Queue(OUTCOMES), ignore_result=True, add_to_parent=False, argsrepr=shown)

@@ -22,6 +22,7 @@ from typing import Any, NamedTuple
 from weakref import WeakValueDictionary
 
 from celery import states
+from celery._state import get_current_worker_task
 from celery.app.task import Context
 from celery.backends.redis import RedisBackend
 from celery.exceptions import ChordError
@@ -31,7 +32,7 @@ from kombu.utils.encoding import bytes_to_str
 
 from celery_platform._brokers.redis import changes
 from celery_platform._brokers.redis.lua import Script
-from celery_platform._compat import extensions
+from celery_platform._compat import extensions, tracer
 from celery_platform._core import patching, task_signals
 from celery_platform._results import chords
 from celery_platform._results.decisions import Header, Step, chord_step
@@ -87,11 +88,8 @@ class ChordBackend(RedisBackend):
     @task_signals.propagating
     def set_chord_size(self, group_id: str, chord_size: int) -> None:
         """Store the number of header tasks. Raises OperationalError if Redis is unreachable."""
-        # A group at the end of a header's chain reports its own size under the header's ID. Only the sender's total counts.
-        body = _sending.get((threading.get_ident(), group_id))
-        if body is None or chord_size < body._header_size:
+        if not _is_size_of_header(group_id, chord_size):
             return
-        body._header_size = chord_size
         keys = self._keys_of_chord(group_id)
         store = partial(changes.run_replicated, self.client, SIZE_CHORD, [keys.size, keys.header], chord_size, chords.waiting_time(self))
         with _requiring_redis(self, "Some of its header tasks may run, but its body will not"):
@@ -181,6 +179,16 @@ class ChordBackend(RedisBackend):
             if self.expires:
                 pipe.expire(keys.header, self.expires)
             pipe.execute()
+
+
+def _is_size_of_header(group_id: str, size: int) -> bool:
+    """Return False for the size of a group within a header task, which Celery reports under the header's ID too."""
+    body = _sending.get((threading.get_ident(), group_id))
+    if body is None:
+        task = get_current_worker_task()
+        return task is None or not tracer.is_continuing(task)
+    body._header_size = max(body._header_size, size)
+    return bool(size == body._header_size)
 
 
 def _arranged(member: Any, results: dict[str, Any]) -> Any:

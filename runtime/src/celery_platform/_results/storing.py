@@ -30,7 +30,7 @@ from celery_platform._compat import extensions
 from celery_platform._core import patching
 from celery_platform._core.constants import PING, STORE_OUTCOME
 from celery_platform._core.context import assigned
-from celery_platform._results import decisions, ordering
+from celery_platform._results import decisions, ordering, postponed
 from celery_platform._results.decisions import Storing
 from celery_platform._results.postponed import Outcome
 from celery_platform._results.retries import attempt, close_django_connections, has_lost_database, is_outage, no_retries
@@ -70,9 +70,13 @@ def install(app: Celery) -> None:
     def store_outcome(document: dict[str, Any]) -> None:
         task = app.tasks.get((document["request"] or {}).get("task"))
         backend = task.backend if task else app.backend
-        if not backend._store_or_postpone(Outcome.received(backend, document)):
-            # _execution/outcome_queue.py then waits before it takes the next outcome.
-            raise Ignore
+        if task is None and document.get("passes"):
+            # Another worker has the task's errbacks and backend.
+            postponed.send(app, document | {"passes": document["passes"] - 1})
+        elif backend._store_or_postpone(Outcome.received(backend, document)):
+            return
+        # _execution/outcome_queue.py then waits before it takes the next outcome.
+        raise Ignore
 
 
 def _claim_process(**_: object) -> None:

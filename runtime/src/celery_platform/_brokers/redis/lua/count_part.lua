@@ -9,7 +9,7 @@
 --   'claimed'  The caller must end the chord. The number is that of the failures which a replay can replace.
 --   'resumed'  The same, after replays have replaced all failures.
 --   'surplus'  The same, but the chord has more results than tasks.
---   'lost'     The same, but the chord has failed, and its results have expired.
+--   'lost'     The same, but the chord has failed, and its results have expired or do not add up.
 --   'waiting'  The caller has nothing to do.
 local results, added, size, counted, claim, failures, first_finish, header = unpack(KEYS)
 local member, index, result = ARGV[1] .. ':' .. ARGV[2], ARGV[2], ARGV[3]
@@ -70,5 +70,5 @@ else
 end
 redis.call('SET', claim, status .. ' ' .. member)
 expire(claim, ARGV[6])
-if count > total then return { 'surplus', 0 } end
+if count > total then return { status == 'claimed' and 'surplus' or 'lost', 0 } end
 return { status, failed }
