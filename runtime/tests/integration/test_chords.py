@@ -348,6 +348,7 @@ def test_count_is_repeated_unless_a_replica_has_it(chord_backend, tmp_path):
         backend.set_chord_size("header", 2)
         finish(backend, "A")
         replica.send_signal(signal.SIGSTOP)
+        backend.set_chord_size("header", 2)
         with pytest.raises(redis.TimeoutError) as unconfirmed:
             finish(backend, "B")
         assert (is_outage(backend, unconfirmed.value), backend.events) == (True, [])

@@ -1,16 +1,19 @@
-"""Feeds the outcomes that wait in the broker (_results/postponed.py) to a worker's pool, one at a time.
+"""Feeds the outcomes that wait in the broker (_results/postponed.py) to a worker's pool.
 
 Their queue is not one of the worker's task queues, so a pause does not apply to it. While the result backend is unavailable, a worker
-tries one outcome every INTERVAL, however many wait. A worker whose processes are all busy gives its outcome back after a while.
+tries one outcome every INTERVAL, however many wait. Once an attempt has succeeded, it takes batches, which one free process can store in a
+row. A worker whose processes stay busy gives its outcomes back.
 """
 
 from __future__ import annotations
 
 import logging
+import math
 import time
-from collections.abc import Callable
+from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
+from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from amqp.exceptions import ChannelError
@@ -19,8 +22,8 @@ from celery.exceptions import Ignore
 from celery.worker import state
 from celery.worker.request import Request
 from kombu.messaging import Consumer as Subscription
-from redis import RedisError
 
+from celery_platform._brokers.errors import BROKER_ERRORS
 from celery_platform._brokers.routing import declared_queue
 from celery_platform._compat import extensions
 from celery_platform._core import outcomes
@@ -37,12 +40,13 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("celery_platform.deliveries")
 
-#: Seconds between two attempts during an outage, and between two polls of an empty queue in Redis.
+#: Seconds between two attempts during an outage, and between two looks at an empty queue.
 INTERVAL = 2
-#: The fewest seconds between two polls while outcomes are being stored.
-BUSY_INTERVAL = 0.005
-#: Seconds for which an outcome waits for a free process of one worker.
+#: Seconds between two looks at a batch.
+BUSY_INTERVAL = 0.1
+#: Seconds for which a batch waits for a free process.
 HOLD_TIME = 4
+BATCH_SIZE = 100
 
 
 def install(app: Celery, settings: Settings) -> None:
@@ -54,12 +58,12 @@ def install(app: Celery, settings: Settings) -> None:
 
 
 class _OutcomeRequest(Request):
-    #: The earliest time (time.monotonic) of this worker's next attempt.
-    next_attempt = 0.0
+    #: When this worker last returned an outcome to the queue after an attempt (time.monotonic).
+    postponed_at = -math.inf
 
     def on_failure(self, exc_info: Any, *args: Any, **kwargs: Any) -> Any:
         if self.name == STORE_OUTCOME and isinstance(outcomes.exception_of(exc_info), Ignore):
-            _OutcomeRequest.next_attempt = time.monotonic() + INTERVAL
+            _OutcomeRequest.postponed_at = time.monotonic()
         return super().on_failure(exc_info, *args, **kwargs)
 
 
@@ -67,114 +71,111 @@ class _Reader(bootsteps.StartStopStep):
     requires = ("celery.worker.consumer.tasks:Tasks",)
     settings: Settings
     timer: Entry | None = None
-    #: The message that this worker has taken.
-    message: Message | None = None
 
-    def __init__(self, consumer: Consumer, **_: object) -> None:
-        super().__init__(consumer)
+    def start(self, consumer: Consumer) -> None:
         self.consumer = consumer
-        #: The dead letter store, which can republish a message.
-        self.sender: Any = store_for(consumer.app, self.settings)
-
-    def _later(self, seconds: float, function: Callable[[], None]) -> None:
-        if self.timer:
-            self.timer.cancel()
-        # Without an event loop, timers run in another thread, which must not use the connection.
-        self.timer = self.consumer.timer.call_after(seconds, function if self.consumer.hub else partial(self.consumer.call_soon, function))
-
-    def _run(self, message: Message) -> None:
-        tasks = self.consumer.task_consumer
-        message.accept = tasks.accept
-        tasks.on_message(message)
-
-    def _give_back(self) -> None:
-        """Return the message to its queue, unless its task has started."""
-        if unstarted := prefetched.withdraw(self.consumer, lambda message: message is self.message):
-            self.message = None
-            prefetched.give_back(self.sender, OUTCOMES, unstarted)
+        # The channel of the tasks may have a claim pending, and an error would cancel its subscriptions.
+        self.channel = consumer.connection.channel()
+        self.batch: list[Message] = []
+        self.taken_at = -math.inf
+        #: Whether the latest attempts have succeeded.
+        self.is_storing = False
+        self._look_after(INTERVAL)
 
     def stop(self, consumer: Consumer) -> None:
-        timer, self.timer, self.message = self.timer, None, None
+        timer, self.timer = self.timer, None
         if timer:
             timer.cancel()
+            with suppress(*BROKER_ERRORS):
+                self._give_back()
 
     def shutdown(self, consumer: Consumer) -> None:
         self.stop(consumer)
+
+    def _look_after(self, seconds: float) -> None:
+        # Without an event loop, timers run in another thread, which must not use the connection.
+        look = self._look if self.consumer.hub else partial(self.consumer.call_soon, self._look)
+        self.timer = self.consumer.timer.call_after(seconds, look)
+
+    def _look(self) -> None:
+        if not self.timer:
+            return
+        started = time.monotonic()
+        # The task consumer reports an outage of the broker.
+        with suppress(*BROKER_ERRORS):
+            self._advance(started)
+        # An unresponsive broker must rarely block the event loop.
+        self._look_after(BUSY_INTERVAL if self.batch else max(INTERVAL, 4 * (time.monotonic() - started)))
+
+    def _advance(self, now: float) -> None:
+        if any(message.acknowledged for message in self.batch):
+            self.is_storing = _OutcomeRequest.postponed_at < self.taken_at
+        self.batch = [message for message in self.batch if not message.acknowledged]
+        if self.batch and now - self.taken_at > HOLD_TIME:
+            self._give_back()
+        elif not self.batch and now - _OutcomeRequest.postponed_at >= INTERVAL:
+            self.taken_at = now
+            for message in islice(self._messages(), BATCH_SIZE if self.is_storing else 1):
+                self.batch.append(message)
+                message.accept = self.consumer.task_consumer.accept
+                self.consumer.task_consumer.on_message(message)
+            self.is_storing = self.is_storing and bool(self.batch)
+
+    def _give_back(self) -> None:
+        """Return the messages whose tasks have not started."""
+        unstarted = prefetched.withdraw(self.consumer, lambda message: message.channel is self.channel)
+        self.batch = [message for message in self.batch if message not in unstarted]
+        # RabbitMQ has requeued the messages of a closed channel, so copies would be duplicates.
+        if unstarted and getattr(self.channel, "is_open", True):
+            sender: Any = store_for(self.consumer.app, self.settings)
+            prefetched.give_back(sender, OUTCOMES, unstarted)
+
+    def _messages(self) -> Iterator[Message]:
+        while raw := self.channel.basic_get(OUTCOMES):
+            yield self.channel.message_to_python(raw)
 
 
 class _PollingReader(_Reader):
     """Polls Redis. A subscription would need a thread and further connections."""
 
-    #: When the message was taken (time.monotonic), and whether the previous poll has found one.
-    taken_at, has_found = 0.0, False
+    #: Whether the previous look has found outcomes, and left them to idle workers.
+    has_waited = False
 
-    def start(self, consumer: Consumer) -> None:
-        # The channel of the tasks may have a claim pending.
-        self.channel = consumer.connection.channel()
-        self._later(INTERVAL, self._poll)
-
-    def _poll(self) -> None:
-        if not self.timer:
-            return
-        started = time.monotonic()
-        if self.message and self.message.acknowledged:
-            self.message = None
-        # The task consumer reports an outage.
-        with suppress(RedisError, OSError):
-            if self.message and started - self.taken_at > HOLD_TIME:
-                self._give_back()
-                self.has_found = False
-            elif not self.message and started >= _OutcomeRequest.next_attempt:
-                self._take()
-        now = time.monotonic()
-        if self.message:
-            self._later(min(INTERVAL, max(BUSY_INTERVAL, (now - self.taken_at) / 4)), self._poll)
-        else:
-            # An unresponsive Redis must rarely block the event loop.
-            self._later(max(INTERVAL, 4 * (now - started)), self._poll)
-
-    def _take(self) -> None:
+    def _messages(self) -> Iterator[Message]:
         is_full = len(state.reserved_requests) >= self.consumer.pool.limit
-        if is_full and not self.has_found:
-            # Idle workers get one round to take it.
-            self.has_found = bool(self.channel._size(OUTCOMES))
+        if is_full and not (self.is_storing or self.has_waited):
+            self.has_waited = bool(self.channel._size(OUTCOMES))
             return
-        self.message, self.taken_at = self.channel.basic_get(OUTCOMES), time.monotonic()
-        self.has_found = bool(self.message)
-        if self.message:
-            self._run(self.message)
+        self.has_waited = False
+        yield from super()._messages()
 
 
 class _SubscribingReader(_Reader):
-    """Subscribes to RabbitMQ's queue, for which each poll would be a write to disk."""
+    """Subscribes for the first message of a batch, because each poll of RabbitMQ's queue would be a write to disk."""
 
     subscription: Subscription | None = None
-    #: Whether the message waits for the next attempt.
-    is_waiting = False
 
     def start(self, consumer: Consumer) -> None:
+        super().start(consumer)
+        self.delivered: list[Message] = []
         queue = declared_queue(OUTCOMES, self.settings)
         try:
-            self.subscription = Subscription(consumer.connection.channel(), [queue], on_message=self._receive, prefetch_count=1)
+            self.subscription = Subscription(self.channel, [queue], on_message=self.delivered.append, prefetch_count=1)
             self.subscription.consume()
         except ChannelError as error:
             logger.error("Cannot read the queue %s, in which outcomes wait for the result backend: %s", OUTCOMES, error)
 
-    def _receive(self, message: Message) -> None:
-        self.message, self.is_waiting = message, True
-        self._later(max(0, _OutcomeRequest.next_attempt - time.monotonic()), self._run_waiting)
-
-    def _run_waiting(self) -> None:
-        if self.message and self.is_waiting:
-            self.is_waiting = False
-            self._later(HOLD_TIME, self._give_back)
-            self._run(self.message)
+    def _messages(self) -> Iterator[Message]:
+        if self.delivered:
+            yield self.delivered.pop()
+        if self.is_storing:
+            yield from super()._messages()
 
     def stop(self, consumer: Consumer) -> None:
         subscription, self.subscription = self.subscription, None
-        with suppress(*consumer.connection_errors, *consumer.channel_errors):
+        with suppress(*BROKER_ERRORS):
             if subscription and consumer.connection and consumer.connection.connected:
                 subscription.cancel()
-                if self.message and self.is_waiting:
-                    self.message.requeue()
+                for message in self.delivered:
+                    message.requeue()
         super().stop(consumer)

@@ -12,7 +12,7 @@ from uuid import uuid4
 import redis
 
 from celery_platform._brokers import connections
-from celery_platform._brokers.redis.changes import has_replica
+from celery_platform._brokers.redis.changes import online_replicas
 from celery_platform._brokers.redis.lua import Script
 from celery_platform._core.messages import MAX_NAME_LENGTH, is_number, storable
 from celery_platform._core.urls import parse_nodes
@@ -112,7 +112,7 @@ class SlotStore:
             return self._confirm_replicas
         if time.monotonic() < self._alone_until:
             return 0
-        if has_replica(client):
+        if online_replicas(client):
             return 1
         self._alone_until = time.monotonic() + REPLICA_CHECK_INTERVAL
         return 0

@@ -43,6 +43,8 @@ MAX_WAIT = 86400
 MAX_WAIT_IN_RUN = 30
 #: Seconds between two attempts while both the result backend and the broker are unavailable.
 RETRY_INTERVAL = 1
+#: The options of the task that stores outcomes. It runs again if a backend that hangs has kept it until its time limit.
+TASK_OPTIONS = {"ignore_result": True, "acks_late": True, "acks_on_failure_or_timeout": False, "track_started": False}
 METHODS = {
     states.SUCCESS: "mark_as_done",
     states.FAILURE: "mark_as_failure",
@@ -66,7 +68,7 @@ def install(app: Celery) -> None:
     signals.worker_init.connect(_claim_process, weak=False)
 
     # The application's own base class could have side effects. Celery's decorator is untyped.
-    @app.task(base=Task, name=STORE_OUTCOME, shared=False, ignore_result=True, acks_late=True, track_started=False)  # type: ignore[untyped-decorator]
+    @app.task(base=Task, name=STORE_OUTCOME, shared=False, **TASK_OPTIONS)  # type: ignore[untyped-decorator]
     def store_outcome(document: dict[str, Any]) -> None:
         task = app.tasks.get((document["request"] or {}).get("task"))
         backend = task.backend if task else app.backend

@@ -56,24 +56,24 @@ def apply(client: Redis, replicas: Replicas, steps: Iterable[int], verb: str) ->
     return total
 
 
-def has_replica(client: Redis) -> bool:
-    """Return whether a replica is online. Raises redis.RedisError if the server is unavailable."""
+def online_replicas(client: Redis) -> int:
+    """Return the number of replicas that are online. Raises redis.RedisError if the server is unavailable."""
     try:
         info: Any = client.info("replication")
     except exceptions.ResponseError:
         # Some providers do not allow INFO.
-        return False
-    return any(isinstance(replica, dict) and replica.get("state") == "online" for replica in info.values())
+        return 0
+    return sum(isinstance(replica, dict) and replica.get("state") == "online" for replica in info.values())
 
 
-def run_replicated(client: Redis, script: Script, keys: Sequence[str], *arguments: Any) -> Any:
-    """Run a script that can be repeated, and return its result once a replica has its writes, if any replica is online.
+def run_replicated(client: Redis, script: Script, keys: Sequence[str], *arguments: Any, least_online: int = 1) -> Any:
+    """Run a script that can be repeated, and return its result once a replica has its writes, if `least_online` are online.
 
     Raises:
         redis.TimeoutError: if no replica confirmed them.
         redis.RedisError: if the server is unavailable or refuses the script.
     """
-    if not has_replica(client):
+    if online_replicas(client) < least_online:
         return script.run(client, keys, *arguments)
     # WAIT covers one connection, so redis-py must repeat the script too if it reconnects.
     with client.pipeline(transaction=False) as pipe:

@@ -1,0 +1,53 @@
+"""How many waiting outcomes a worker takes, and when."""
+
+from types import SimpleNamespace
+from unittest import mock
+
+import pytest
+
+from celery_platform._execution import outcome_queue
+from celery_platform._execution.outcome_queue import BATCH_SIZE, HOLD_TIME, INTERVAL
+
+
+@pytest.fixture
+def reader(monkeypatch):
+    """Return a reader of an endless queue. Its pool runs nothing by itself."""
+    consumer = mock.Mock()
+    consumer.connection.channel().message_to_python = lambda _: mock.Mock(acknowledged=False)
+    monkeypatch.setattr(outcome_queue._OutcomeRequest, "postponed_at", -100)
+    monkeypatch.setattr(outcome_queue, "store_for", mock.Mock())
+    made = outcome_queue._Reader(consumer)
+    made.settings = SimpleNamespace()
+    made.start(consumer)
+    return made
+
+
+def settle(reader):
+    for message in reader.batch:
+        message.acknowledged = True
+
+
+def test_outage_is_probed_with_one_outcome_at_intervals(reader):
+    sizes = []
+    for now, has_failed in [(0, True), (INTERVAL - 0.1, False), (INTERVAL + 0.1, False), (3, True), (3.2, False), (3.2 + INTERVAL, False)]:
+        reader._advance(now)
+        sizes.append(len(reader.batch))
+        settle(reader)
+        if has_failed:
+            outcome_queue._OutcomeRequest.postponed_at = now + 0.05
+
+    assert sizes == [1, 0, 1, BATCH_SIZE, 0, 1]
+
+
+@pytest.mark.parametrize("has_started", [False, True])
+def test_outcome_is_given_back_unless_it_has_started(reader, monkeypatch, has_started):
+    reader._advance(0)
+    taken = reader.batch.copy()
+    prefetched = mock.Mock(withdraw=lambda *_: [] if has_started else taken)
+    monkeypatch.setattr(outcome_queue, "prefetched", prefetched)
+
+    reader._advance(HOLD_TIME - 0.1)
+    assert reader.batch == taken
+    reader._advance(HOLD_TIME + 0.1)
+
+    assert (reader.batch, prefetched.give_back.called) == ((taken, False) if has_started else ([], True))
