@@ -1,4 +1,4 @@
-"""Chords in `django-db`, on SQLite in memory. Django can be configured only once, so each test runs in a fork."""
+"""Chords and waiting outcomes in `django-db`, on SQLite in memory. Django can be configured only once, so each test runs in a fork."""
 
 import functools
 import multiprocessing
@@ -10,7 +10,8 @@ from celery import Celery
 from celery.app.task import Context
 
 from celery_platform._compat import extensions
-from celery_platform._results import chords, database_chords
+from celery_platform._results import chords, database_chords, storing
+from celery_platform._results.postponed import Outcome
 
 DAY = 86400
 
@@ -194,3 +195,14 @@ def test_replay_completes_a_chord_that_failed_in_version_0_10():
     chord.finish("bc")
     assert (chord.events, chord.rows.count()) == (["errback", ["A", "B", "C"]], 0)
     assert not chord.backend.GroupModel.objects.exists()
+
+
+@with_django
+def test_newest_of_several_waiting_successes_stays():
+    plain = Chord("a").backend
+    backend = extensions.subclass(type(plain), [storing._StoringBackend])(app=plain.app)
+    results = []
+    for age in (30, 20, 25):
+        backend._store_or_postpone(Outcome("SUCCESS", "task", age, None, {}, due=time.time() - age, is_late=True))
+        results.append(backend.get_task_meta("task", cache=False)["result"])
+    assert results == [30, 20, 20]

@@ -36,6 +36,8 @@ SINCE, DUE = 10, 20
         ("FAILURE", "REVOKED", 21, DUE, Storing.NOTIFY),
         ("FAILURE", "STARTED", 21, DUE, Storing.STORE),
         ("FAILURE", "SUCCESS", 21, DUE, Storing.YIELD),
+        ("SUCCESS", "SUCCESS", 21, DUE, Storing.NOTIFY),
+        ("SUCCESS", "FAILURE", 21, DUE, Storing.STORE),
     ],
 )
 def test_storing(state, stored, stored_at, waited_from, expected):

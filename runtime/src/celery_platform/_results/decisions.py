@@ -22,7 +22,7 @@ class Storing(Enum):
 
 
 def storing(state: str, stored: str, stored_at: float, since: float, waited_from: float | None = None) -> Storing:
-    """Decide on an outcome other than a success, given the stored state. All times are Unix times.
+    """Decide on an outcome, given the stored state. All times are Unix times.
 
     A state from before `since` belongs to the run itself, or to an earlier use of its ID. `waited_from` is the time of an outcome that has
     waited in the broker: among states of one rank, the newer stays.

@@ -99,6 +99,13 @@ def stored_at(backend: Backend, stored: Mapping[str, Any]) -> float:
     return float(moment.timestamp())
 
 
+def backdate(backend: Backend, task_id: str, moment: float) -> None:
+    """Give a state in `django-db` the Unix time of its outcome, so that waiting outcomes can be stored in any order."""
+    if model := getattr(backend, "TaskModel", None):
+        zone = UTC if sys.modules["django.conf"].settings.USE_TZ else None
+        model._default_manager.filter(task_id=task_id).update(date_done=datetime.fromtimestamp(moment, zone))
+
+
 def ignores_success(task: Task) -> bool:
     """Return whether Celery stores no state if the task's current run succeeds."""
     return bool(task.request.ignore_result) or _ignores_errors(task)

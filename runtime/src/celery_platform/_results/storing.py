@@ -100,6 +100,9 @@ class _StoringBackend(extensions.Wrapper):
     def store_result(self, task_id: str, result: Any, state: str, *args: Any, **options: Any) -> Any:
         stored = super().store_result(task_id, result, state, *args, **options)
         ordering.record_own_state(task_id, state)
+        outcome = _current.get()
+        if outcome and outcome.is_late:
+            ordering.backdate(self, task_id, outcome.due)
         return stored
 
     def mark_as_done(self, task_id: str, result: Any, request: Any = None, store_result: bool = True, **options: Any) -> Any:
@@ -198,8 +201,11 @@ class _StoringBackend(extensions.Wrapper):
 
     def _competing_state(self, outcome: Outcome) -> dict[str, Any]:
         """Return the stored state that an outcome would replace, if it may rank higher."""
+        if outcome.state == states.SUCCESS and not (outcome.is_late and hasattr(self, "TaskModel")):
+            # Only a backdated success can be told from a newer one.
+            return {}
         # The backend `rpc` is not persistent, and would consume the client's reply.
-        if outcome.state == states.SUCCESS or not (self.persistent and outcome.options.get("store_result", True)):
+        if not (self.persistent and outcome.options.get("store_result", True)):
             return {}
         try:
             stored = dict(self.get_task_meta(outcome.task_id, cache=False))
