@@ -183,6 +183,26 @@ def test_body_becomes_a_dead_letter_if_the_chord_has_lost_its_results(site, redi
     assert (lines(site, "reports"), len(lines(site, "errbacks"))) == ([], 1)
 
 
+CLEAN_UP = """
+from datetime import timedelta
+from celery_platform.worker import app
+app.backend.expires = timedelta(microseconds=1)
+app.backend.cleanup()
+"""
+
+
+@pytest.mark.parametrize("failed_chord", [pytest.param("django", marks=pytest.mark.slow), "sqlalchemy"], indirect=True)
+def test_replay_after_the_cleanup_leaves_one_dead_letter(site, failed_chord):
+    site.run("python", "-c", CLEAN_UP)
+
+    cli(site, "dead-letters", "replay", "--all", "--yes")
+    wait_for("the replays", lambda: len(re.findall(r"export\[[BC]\] succeeded", site.log())) == 2, why=site.log)
+
+    assert letters(site) == {"body": "chord-incomplete"}
+    assert site.log().count("its chord cannot complete") == 1
+    assert lines(site, "reports") == []
+
+
 SEND_CHAIN_AS_BODY = """
 from celery_platform.worker import app
 from celery import chord

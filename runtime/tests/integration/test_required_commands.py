@@ -56,6 +56,12 @@ def test_missing_wait_matters_only_to_the_features_that_use_it(servers):
     assert refused(url, **FEATURES) == {"WAIT": "warning"}
 
 
+def test_missing_wait_is_a_warning_for_a_replicated_result_backend(servers):
+    port = servers.redis(user=f"{USER} -wait")
+    servers.redis(replica_of=port)
+    assert refused(f"redis://shop@127.0.0.1:{port}/0") == {"WAIT": "warning"}
+
+
 def test_check_fails_for_limits_on_a_replicated_server_without_wait(servers, site):
     port = servers.redis(user=f"{USER} -wait -pttl")
     servers.redis(replica_of=port)

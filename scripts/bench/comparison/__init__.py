@@ -13,7 +13,7 @@ Unless its name says otherwise, a contender has these settings, and the benchmar
 - It acknowledges a task after it has run, and holds one message per process.
 - It logs at INFO and stores results in Redis.
 - It uses Redis with an append-only file, or a RabbitMQ quorum queue with persistent messages and publisher confirms. As in a deployment,
-  a single Redis broker flushes each write, and any other Redis once a second.
+  a single Redis flushes each write, and a Redis with Sentinel once a second.
 
 These differences remain:
 

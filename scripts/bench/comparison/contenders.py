@@ -43,8 +43,8 @@ class Contender:
         return self.equal or self.library != "celery"
 
     def flush_policy(self, broker: BrokerName) -> str:
-        """Return Redis' `appendfsync`. A deployment flushes each write only if a single Redis holds its tasks."""
-        return self.appendfsync or ("always" if broker == "Redis" else "everysec")
+        """Return Redis' `appendfsync`. A deployment flushes each write, unless a replica confirms it."""
+        return self.appendfsync or ("everysec" if broker == "Sentinel" else "always")
 
     def options(self, broker: BrokerName) -> dict[str, object]:
         """Return the options for the library's module in apps/."""

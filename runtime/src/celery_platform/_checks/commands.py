@@ -31,6 +31,7 @@ COMMANDS = {
     "beat": "DEL EVALSHA GET MGET SCRIPT SET",
     "RedBeat": "HGET HSET HSETNX PEXPIRE PTTL SADD SMEMBERS SREM ZADD ZRANGEBYSCORE ZREM",
     "chords": "EVALSHA EXISTS EXPIRE HDEL HGET HLEN HSET INCRBY LLEN LRANGE LREM PTTL RPUSH SADD SCRIPT ZADD ZCOUNT ZRANGE ZREM",
+    "chords with replicas": "WAIT",
     "monitoring and on-call commands": "EXPIRE GET HLEN LPOP LRANGE LREM LSET PUNSUBSCRIBE SET WATCH ZCARD ZCOUNT ZRANGEBYSCORE ZRANK",
 }
 #: Commands that change nothing with these arguments. Running them also reveals a proxy that rejects them only on execution.
@@ -71,9 +72,10 @@ def check_commands(settings: Settings, servers: Collection[str], beat: Beat) -> 
             names["CHANNEL"] = f"{settings.key_prefix}/{parse_nodes(url)[0].database}.celery.pidbox"
         try:
             with connections.redis_client(settings, url, password, options.CONNECT_TIMEOUT) as client:
-                features = _broker_features(settings) if server == BROKER else {"results": True, "chords": False}
+                has_replicas = bool(client.info("replication").get("connected_slaves"))
+                features = _broker_features(settings) if server == BROKER else _result_features(has_replicas)
                 if (url, password) == settings.redis_store:
-                    features |= _store_features(settings, beat, bool(client.info("replication").get("connected_slaves")))
+                    features |= _store_features(settings, beat, has_replicas)
                 refused = _refusals(client, {command for feature in features for command in COMMANDS[feature].split()}, names)
         except (redis.RedisError, OSError) as error:
             yield Finding("unchecked", server, f"which commands the {server} allows ({error})")
@@ -90,6 +92,14 @@ def _broker_features(settings: Settings) -> dict[str, bool]:
     used = {"queues": True, "dead letters": settings.dead_letters, "confirm_replicas": settings.confirm_replicas}
     used["the atomic transport" if settings.redis_transport == "atomic" else "kombu's transport"] = True
     return {feature: True for feature, enabled in used.items() if enabled} | {"monitoring and on-call commands": False}
+
+
+def _result_features(has_replicas: bool) -> dict[str, bool]:
+    """Return the same for the result backend."""
+    features = {"results": True, "chords": False}
+    if has_replicas:
+        features["chords with replicas"] = False
+    return features
 
 
 def _store_features(settings: Settings, beat: Beat, has_replicas: bool) -> dict[str, bool]:

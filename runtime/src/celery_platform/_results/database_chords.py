@@ -117,9 +117,12 @@ class _DatabaseChords(extensions.Wrapper):
         if step is Step.FAIL:
             self._record_failure(request.group, reporter=request.id)
             return partial(self._report_failure, request, failed[0])
-        if step is Step.ABANDON:
+        if step is Step.ABANDON and not has_failed:
             return partial(self._report_loss, request, has_failed)
-        if step is Step.SEND:
+        if step is Step.ABANDON:
+            # No errback runs, and the lock keeps a simultaneous replay from storing a second letter.
+            self._report_loss(request, has_failed)
+        elif step is Step.SEND:
             self._delete_chord(request.group)
             chords.send_body(self, request, partial(chords.joined, self, header), has_failed)
         elif not reporter:
