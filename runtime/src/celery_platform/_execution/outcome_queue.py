@@ -28,7 +28,7 @@ from celery_platform._brokers.routing import declared_queue
 from celery_platform._compat import extensions
 from celery_platform._core import outcomes
 from celery_platform._core.constants import STORE_OUTCOME
-from celery_platform._core.layout import OUTCOMES
+from celery_platform._core.layout import OUTCOMES, PRIORITIES, list_key, times_key
 from celery_platform._dead_letters.selection import store_for
 from celery_platform._execution import prefetched
 from celery_platform.settings import Settings
@@ -142,12 +142,19 @@ class _PollingReader(_Reader):
     has_waited = False
 
     def _messages(self) -> Iterator[Message]:
-        is_full = len(state.reserved_requests) >= self.consumer.pool.limit
-        if is_full and not (self.is_storing or self.has_waited):
-            self.has_waited = bool(self.channel._size(OUTCOMES))
+        if not self._has_messages():
+            self.has_waited = False
             return
-        self.has_waited = False
-        yield from super()._messages()
+        is_full = len(state.reserved_requests) >= self.consumer.pool.limit
+        self.has_waited = is_full and not (self.is_storing or self.has_waited)
+        if not self.has_waited:
+            yield from super()._messages()
+
+    def _has_messages(self) -> bool:
+        # A claim takes eight commands, and providers charge for each.
+        keys = [times_key(OUTCOMES), *(list_key(OUTCOMES, priority, self.channel.sep) for priority in PRIORITIES)]
+        with self.channel.conn_or_acquire() as client:
+            return bool(client.exists(*(self.channel.global_keyprefix + key for key in keys)))
 
 
 class _SubscribingReader(_Reader):
