@@ -38,3 +38,8 @@ def select(groups: Iterable[Group], filters: Mapping[str, str], ids: Collection[
             times = {"first": letters[-1]["failed"], "last": letters[0]["failed"]}
             selected.append({**group, **times, "key": key, "count": len(letters), "letters": letters})
     return selected
+
+
+def restored_ids(groups: Iterable[Group]) -> set[str]:
+    """Return the IDs of the dead letters that may have run since the backup from which they were restored."""
+    return {letter["id"] for group in groups for letter in group["letters"] if letter.get("may_have_run")}

@@ -147,6 +147,12 @@ def many(verb: str) -> Response:
         else:
             groups = [group for group in groups if group["reason"] != failures.FINISHED]
             warning += f" This skips {counted(finished, 'finished task')} with the reason {failures.FINISHED}."
+    if verb == "replay" and (restored := failures.restored_ids(groups)):
+        if "group" in filters() or ids is not None:
+            warning += f" {counted(len(restored), 'task')} came from a backup, and may have run since."
+        else:
+            groups = failures.select(groups, {}, {letter["id"] for group in groups for letter in group["letters"]} - restored)
+            warning += f" This skips {counted(len(restored), 'task')} from a backup that may have run since."
     if not groups:
         abort(409, f"Nothing was changed, because the selection has no tasks to {verb}.")
     counted_ids = [letter["id"] for group in groups for letter in reversed(group["letters"])]

@@ -13,7 +13,8 @@ options:
     description:
       - V(broker) moves the tasks and dead letters of another broker.
       - V(held) requeues the tasks that limits hold in RabbitMQ, if the release is too old to read them.
-      - V(unleased) requeues the tasks that workers without leases left unacknowledged in Redis.
+      - V(unleased) requeues the tasks that workers without leases left unacknowledged in Redis. On RabbitMQ, it turns the tasks that a
+        restore of version 0.10.0 set aside into dead letters.
     type: str
     choices: [broker, held, unleased]
     required: true

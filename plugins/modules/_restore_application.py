@@ -10,7 +10,7 @@ description: Runs in the application's active release. In check mode, it only co
 options:
   application: {description: The name of the application., type: str, required: true}
   path: {description: "The decrypted part, in a directory that only root can enter. It is read if O(request) is set.", type: path}
-  request: {description: "The fields of C(Request) in the runtime package's C(_operations/recovery.py).", type: dict}
+  request: {description: "The request for C(celery-platform recovery load).", type: dict}
   pauses: {description: "The pauses to restore, by queue.", type: dict, default: {}}
   runs: {description: "The Unix times of each periodic task's last and next run, for this host's beat.", type: dict, default: {}}
 author: Celery Platform
@@ -20,6 +20,7 @@ RETURN = r"""
 added: {description: "The numbers that were added, by kind.", returned: success, type: dict}
 omitted: {description: "The numbers that were skipped, by reason.", returned: success, type: dict}
 commit: {description: The commit that the application runs., returned: success, type: str}
+is_outdated: {description: Whether the release is too old to list restored tasks., returned: success, type: bool}
 """
 
 from typing import Any
@@ -36,12 +37,14 @@ def work(params: dict[str, Any], check: bool) -> dict[str, Any]:
     name = params["application"]
     if not (revision := current_revisions().get(name)):
         raise ScriptError("it is not deployed on this host")
-    result = {"added": {}, "omitted": {}, "commit": revision.origin().get("commit", "")}
+    result: dict[str, Any] = {"added": {}, "omitted": {}, "commit": revision.origin().get("commit", "")}
     if not check:
         for queue, details in params["pauses"].items():
             application.pause(name, queue, details)
     if params["request"]:
-        result |= application.restore_tasks(name, params["path"], params["request"] | {"dry_run": check})
+        result |= application.restore_tasks(name, params["path"], params["request"], check)
+    else:
+        result["is_outdated"] = not application.lists_restored_tasks(name)
     if not check:
         application.continue_schedule(name, params["runs"])
     return result

@@ -1,11 +1,11 @@
 #!/usr/bin/python
-"""Ansible module `_save_rabbitmq`: save the tasks that wait in RabbitMQ for a long time, or list their IDs."""
+"""Ansible module `_save_rabbitmq`: save the tasks in RabbitMQ, or list their IDs."""
 
 from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: _save_rabbitmq
-short_description: Save RabbitMQ's countdowns and its paused, held and set-aside tasks, or list their IDs (internal)
+short_description: Save the tasks in RabbitMQ, or list their IDs (internal)
 description: Delivers no message, so no order, due time or delivery count changes.
 options:
   node: {description: The name of this host's RabbitMQ node., type: str, required: true}
@@ -18,7 +18,6 @@ author: Celery Platform
 RETURN = r"""
 parts: {description: "The files that were written, by their name in the backup.", returned: success, type: dict}
 saved: {description: "The numbers of tasks by application and kind.", returned: success, type: dict}
-passing: {description: "The number of tasks that were on their way to a worker, by application.", returned: success, type: dict}
 ids: {description: "Without O(dest), the task IDs by application.", returned: success, type: dict}
 """
 
@@ -36,10 +35,11 @@ from ..module_utils.rabbitmq.cli import Rabbit, RabbitError
 
 def work(rabbit: Rabbit, applications: list[dict[str, Any]], dest: str | None, recipients: list[str]) -> dict[str, Any]:
     """Return the module's result. Raises RabbitError or OSError."""
-    result: dict[str, Any] = {"parts": {}, "saved": {}, "passing": {}, "ids": {}}
+    result: dict[str, Any] = {"parts": {}, "saved": {}, "ids": {}}
     for application in applications:
-        name, unread, counts = application["name"], Counter[str](), Counter[str]()
-        tasks = rabbitmq_tasks.read(rabbit, name, application["queues"], unread, only_ids=not dest)
+        name, counts = application["name"], Counter[str]()
+        queues: list[str] = []
+        tasks = rabbitmq_tasks.read(rabbit, name, application["queues"], queues, only_ids=not dest)
         if not dest:
             result["ids"][name] = [task.id for task in tasks]
             continue
@@ -49,11 +49,11 @@ def work(rabbit: Rabbit, applications: list[dict[str, Any]], dest: str | None, r
                 counts[task.kind] += 1
                 part.write(task.line.encode())
         # An application that uses Redis has no queues here.
-        if not unread:
+        if not queues:
             os.unlink(path)
             continue
         result["parts"][name + TASKS_SUFFIX] = path
-        result["saved"][name], result["passing"][name] = dict(counts), unread.total()
+        result["saved"][name] = dict(counts)
     return result
 
 

@@ -9,8 +9,7 @@ short_description: Restore a backup into a running Redis (internal)
 description:
   - A temporary private server loads the file, and the missing data is copied to the running server, which keeps its settings, passwords and
     replicas. The file may come from an older Redis version.
-  - Nothing in the running server is replaced. A task is skipped if the server holds its ID, has a final result for it that is newer than
-    the backup, or if it was revoked. The other tasks are set aside, except for countdowns that are not yet due.
+  - Nothing in the running server is replaced. C(module_utils/formats/recovery_rules.py) decides about each task and dead letter.
   - An interrupted restore resumes on the next run. In check mode, the module reads the file and returns what it would do.
 options:
   path: {description: "The file, as C(redis-cli --rdb) writes it, in a directory that only root can enter.", type: path, required: true}
@@ -23,9 +22,11 @@ RETURN = r"""
 created: {description: "When the backup was taken, in seconds since the epoch; 0 if the file does not say.", returned: success, type: int}
 saved: {description: "The backup's queued, scheduled, unacknowledged, dead_letters and results, by application.", returned: success,
   type: dict}
-added: {description: "The numbers that were added, by kind; C(other) counts the remaining keys.", returned: success, type: dict}
+added: {description: "The numbers that were added, by the decision for a task or the kind of a key.", returned: success, type: dict}
 omitted: {description: "The numbers of tasks and dead letters that were left out, by reason.", returned: success, type: dict}
-pauses: {description: "The queues that were paused, by application. The module restores no pause.", returned: success, type: dict}
+pauses: {description: "The queues whose pause is restored, by application.", returned: success, type: dict}
+overdue: {description: The names of the RedBeat entries that skip a run., returned: success, type: list}
+unknown: {description: "The C(count) and some C(examples) of the unknown keys, which are left out.", returned: success, type: dict}
 """
 
 import os
@@ -38,6 +39,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
+from ..module_utils.host.text import printable
 from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.redis.client import SERVER, Client, RedisError, connect, locked
 from ..module_utils.redis.contents import counts
@@ -154,7 +156,9 @@ def work(server: dict[str, Any], path: str, selection: dict[str, Any] | None = N
         difference = Merge(source, target, taken, selected)
         difference.apply(check)
     added, omitted = dict(difference.added), dict(difference.skipped)
-    return {"created": taken, "saved": saved, "added": added, "omitted": omitted, "pauses": difference.pauses}
+    unknown = {"count": len(difference.unknown), "examples": [printable(key, 80) for key in sorted(difference.unknown)[:3]]}
+    notices = {"pauses": difference.pauses, "overdue": [printable(name, 80) for name in difference.overdue], "unknown": unknown}
+    return {"created": taken, "saved": saved, "added": added, "omitted": omitted, **notices}
 
 
 def main() -> None:

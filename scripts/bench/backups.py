@@ -12,7 +12,6 @@ import sys
 import tempfile
 import time
 import traceback
-from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -59,7 +58,7 @@ def server_seconds(process: int) -> float:
 
 def measure(title: str, server: int, step: Callable[[], object]) -> None:
     """Run a step in a child process. Print the CPU time of its processes and of the server, and the peak memory of its largest process."""
-    before = server_seconds(server)
+    before, start = server_seconds(server), time.monotonic()
     if not (child := os.fork()):
         try:
             step()
@@ -71,7 +70,8 @@ def measure(title: str, server: int, step: Callable[[], object]) -> None:
     if status:
         sys.exit(f"{title} failed")
     seconds = usage.ru_utime + usage.ru_stime
-    print(f"{title}: {seconds:.1f} s, {usage.ru_maxrss >> 10} MiB; the broker: {server_seconds(server) - before:.1f} s", flush=True)
+    broker, elapsed = server_seconds(server) - before, time.monotonic() - start
+    print(f"{title}: {seconds:.1f} s, {usage.ru_maxrss >> 10} MiB; the broker: {broker:.1f} s; elapsed: {elapsed:.1f} s", flush=True)
 
 
 def measure_redis(folder: Path, items: int) -> None:
@@ -103,6 +103,7 @@ def measure_redis(folder: Path, items: int) -> None:
             measure("backup", server.pid, save)
             subprocess.run(["age", "--decrypt", "--identity", key, "--output", plain, backup], check=True)
             client("FLUSHALL")
+            client("CONFIG", "SET", "appendonly", "yes", "appendfsync", "always")
             measure("restore", server.pid, lambda: redis_load.work(login, str(plain)))
         finally:
             server.terminate()
@@ -123,14 +124,14 @@ def measure_rabbitmq(folder: Path, items: int) -> None:
         def save() -> None:
             with lines.open("w") as file:
                 subprocess.run([*command, "save"], stdout=file, env=environment, check=True)
-                file.writelines(task.line for task in rabbitmq_tasks.read(rabbit, "shop", [], Counter()))
+                file.writelines(task.line for task in rabbitmq_tasks.read(rabbit, "shop", [], []))
 
         def restore() -> None:
             with lines.open() as file:
-                subprocess.run([*command, "restore"], stdin=file, env=environment, check=True)
+                subprocess.run([*command, "load"], stdin=file, env=environment, check=True)
 
         measure("backup", server, save)
-        subprocess.run(["sed", "-i", "1s/.*/{}/", lines], check=True)
+        subprocess.run(["sed", "-i", '1s/.*/{"situation": {}, "present": []}/', lines], check=True)
         control("eval", '[rabbit_amqqueue:purge(Queue) || Queue <- rabbit_amqqueue:list(<<"shop">>)].')
         measure("restore", server, restore)
 

@@ -132,9 +132,7 @@ def test_lost_site_is_restored_from_the_repository_and_a_backup(site):
 
         assert str(earlier) in new.type("restore ARGS=-e@../backups.json")
 
-        listed = run(".venv/bin/celery-stack", "-e", "quickstart", "backlog", "list", "--json", cwd=new.folder)
-        for row in json.loads(listed)["orders"]["set_aside"]:
-            run(".venv/bin/celery-stack", "-e", "quickstart", "backlog", "replay", row["task"], cwd=new.folder)
+        run(".venv/bin/celery-stack", "-e", "quickstart", "dead-letters", "replay", "--all", "--reason=restored", "--yes", cwd=new.folder)
         new.type("undrain HOST=quickstart")
         new.see_their_results(site.ids)
         new.see_their_results(new_ids)

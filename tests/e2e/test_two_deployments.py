@@ -84,8 +84,7 @@ def test_operations_on_staging_do_not_change_production(team):
     assert f"--origin {team.id('production')}" in team.type("staging", "restore", f"FILE={saved}", fails=True)
     assert "Taken " in team.type("staging", "restore", f"FILE={saved}", f"ORIGIN={team.id('production')}", "ARGS=--check")
     team.type("staging", "restore")
-    for row in json.loads(team.ssh("celery-exec celery-platform backlog list --json", "staging1"))["set_aside"]:
-        team.ssh(f"celery-exec celery-platform backlog replay {row['task']} --yes", "staging1")
+    team.ssh("celery-exec celery-platform dead-letters replay --all --reason restored --yes", "staging1")
     team.type("staging", "undrain", "HOST=staging1")
     assert sum("pears" in team.ssh(f"timeout 60 celery-exec celery result {task}", "staging1") for task in ids) == TASKS
 

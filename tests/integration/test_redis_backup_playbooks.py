@@ -91,7 +91,7 @@ def test_unreachable_hosts_do_not_prevent_the_restore(site):
 
     output = site.run("restore", ansible_connection=connection, ansible_host="127.0.0.1", ansible_port=free_port())
 
-    assert "Restored 1 set aside" in output
+    assert "Restored 1 tasks to review" in output
 
 
 @pytest.mark.slow
@@ -125,7 +125,7 @@ def test_passphrase_is_asked_for_once_and_only_in_a_terminal(site, kind):
     print(shown)
 
     assert shown.count("Enter passphrase") == 1
-    assert "Restored 1 set aside" in shown
+    assert "Restored 1 tasks to review" in shown
     assert PASSPHRASE not in shown + (site.folder / "log").read_text()
 
 
@@ -159,14 +159,14 @@ def test_lost_data_stops_backups_until_it_is_restored(site):
     assert list(site.backups.glob("backup-*")) == [backup]
 
     output = site.run("restore", "--check")
-    assert "would add 1 set aside" in output
+    assert "would add 1 tasks to review" in output
     assert "Tasks that were sent later" in output
     assert site.redis.dbsize() == 0
     assert "Redis has lost its data" in site.run("restore", restore_dead_letters=True)
 
-    assert "Restored 1 set aside" in site.run("restore")
+    assert "Restored 1 tasks to review" in site.run("restore")
     assert not site.redis.exists("shop:default")
-    assert "shop 0 0 0 1 0 0" in site.run("backup")
+    assert "shop 0 0 0 0 1 0" in site.run("backup")
 
 
 @pytest.mark.slow
@@ -192,7 +192,7 @@ def test_backup_of_0_3_0_is_restored_by_default_and_never_pruned(site):
     site.record.write_text(re.sub(r', "deployment": "\w+"', "", site.record.read_text()))
     (unknown := site.backups / "redis-2099-01-01T000000Z.rdb.age").touch()
 
-    assert "Restored 1 set aside" in site.run("restore")
+    assert "Restored 1 tasks to review" in site.run("restore")
     site.run("backup", redis_backup_keep=1)
     assert old.exists()
     assert unknown.exists()
@@ -219,7 +219,7 @@ def test_tasks_of_redis_are_not_restored_for_an_application_on_rabbitmq(site):
     assert "shop now uses RabbitMQ" in site.run("restore", fails=True)
     assert not site.redis.keys("shop:*")
     variables.write_text("celery_app_name: shop\n")
-    assert "Restored 1 set aside" in site.run("restore")
+    assert "Restored 1 tasks to review" in site.run("restore")
 
 
 def test_deploy_expects_backups_without_redis(tmp_path):

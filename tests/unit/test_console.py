@@ -173,6 +173,20 @@ def test_bulk_action_follows_the_filters_and_the_selection(path, fields, ids):
     assert [change[5:] for change in site.ended()] == ([ids.split()] if ids else [])
 
 
+@pytest.mark.parametrize(("fields", "ids"), [({}, ["1", "2"]), ({"selected": "", "id": ["3"]}, ["3"])])
+def test_restored_tasks_are_replayed_only_if_they_are_chosen(fields, ids):
+    site, restored = Site(), group("report", "3", reason="restored")
+    restored["letters"][0]["may_have_run"] = True
+    site.groups.append(restored)
+    site.get("/failures")
+
+    confirmation = site.post("/failures/replay", **fields).location
+    assert "may have run since" in site.get(confirmation)
+    site.post(confirmation)
+
+    assert [change[5:] for change in site.ended()] == [ids]
+
+
 def test_hostile_dead_letter_stays_text_and_can_be_selected():
     site = Site()
     site.groups = [group(MARKUP, MARKUP, reason=MARKUP, queue=MARKUP)]
@@ -304,9 +318,3 @@ def test_older_count_by_name_does_not_contradict_the_queue_s_total(waiting):
 @pytest.mark.parametrize("broker", ["redis", "rabbitmq"])
 def test_schedule_promises_a_list_of_countdowns_only_on_redis(broker):
     assert ("on their queue's page" in Site(broker).get("/schedule")) == (broker == "redis")
-
-
-def test_overview_counts_the_set_aside_tasks_of_rabbitmq():
-    site = Site(answers={"totals": {"broker": "rabbitmq", "queues": [], "dead_letters": 0, "set_aside": 3}})
-
-    assert "3 tasks set aside" in site.get("/")

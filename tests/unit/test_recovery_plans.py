@@ -3,7 +3,7 @@
 from types import SimpleNamespace
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.module_utils.formats.text import PURGED_LINE, TASKS_LINE
+from ansible_collections.celery_platform.stack.plugins.module_utils.formats.text import PURGED_LINE, REPLAYED_LINE
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.audit_log import Store
 from ansible_collections.celery_platform.stack.plugins.module_utils.remote import commands
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import data_identity, restore, status
@@ -63,8 +63,8 @@ def test_id_that_the_broker_did_not_store_is_not_expected():
     assert data_identity.confirm({}, answers={}, assigned={}, deployment=DEPLOYMENT, planned=identity([""], record={}))["record"] == {}
 
 
-def run(operation, details="", started="2027-01-02T00:00:00Z"):
-    return {"operation": operation, "details": f"shop: {details}", "started": started, "outcome": "succeeded"}
+def run(operation, started="2027-01-02T00:00:00Z", **effect):
+    return {"operation": operation, "application": "shop", "started": started, "outcome": "succeeded", **effect}
 
 
 def plan(runs=(), live="", roles=None, dead_letters=False, on_rabbitmq=(), saved_broker="redis", redis=("a",)):
@@ -83,25 +83,25 @@ def plan(runs=(), live="", roles=None, dead_letters=False, on_rabbitmq=(), saved
 
 
 def test_restore_follows_the_history():
-    earlier = run("revoke", "before", "2026-01-01T00:00:00Z")
-    runs = [earlier, run("revoke", "one --terminate"), run("resume", "mail"), run("dead-letters purge", "x y")]
+    runs = [run("revoke", "2026-01-01T00:00:00Z", revoked=["before"]), run("revoke", revoked=["one"]), run("resume", resumed=["mail"])]
+    runs += [run("dead-letters purge", purged=["x", "y"]), run("revoke", application="library", revoked=["foreign"])]
 
     found = plan(runs)
 
     assert (found["selection"]["revoked"], found["selection"]["purged"]) == ({"shop": ["one"]}, {"shop": ["x", "y"]})
     assert (found["pauses"], found["selection"]["reschedule"]) == ({"shop": ["batch"]}, True)
-    assert plan(runs, dead_letters=True)["selection"]["purged"] == {"shop": []}
-    # Without the earlier run, the history may lack a resume.
-    assert plan(runs[1:])["pauses"] == {}
+    assert plan([*runs, run("pause", "2027-01-03T00:00:00Z", paused={"mail": {}})])["pauses"] == {"shop": ["batch", "mail"]}
+    assert plan([])["pauses"] == {"shop": ["mail", "batch"]}
     intact = plan(runs, live="old")
     assert (intact["pauses"], intact["selection"]["reschedule"]) == ({}, False)
 
 
-def test_restore_reads_a_revoke_that_the_host_has_recorded_with_its_task_count(tmp_path):
-    audit = {"directory": str(tmp_path), "record": run("revoke", "one") | {"id": "1"}}
-    commands.run(["sh", "-c", f"echo '{TASKS_LINE}1, named shop.mail (1)' >&2"], audit)
+@pytest.mark.parametrize(("program", "revoked"), [("true", ["one"]), ("false", [])])
+def test_restore_reads_only_a_revoke_that_succeeded(tmp_path, program, revoked):
+    audit = {"directory": str(tmp_path), "record": run("revoke") | {"id": "1"}, "application": "shop", "effect": {"revoked": ["one"]}}
+    commands.run([program], audit)
 
-    assert plan(Store(str(tmp_path)).history(1))["selection"]["revoked"] == {"shop": ["one"]}
+    assert plan(Store(str(tmp_path)).history_with_purges())["selection"]["revoked"] == {"shop": revoked}
 
 
 @pytest.mark.parametrize(("runs", "is_warned"), [([], True), ([run("deploy", started="2026-01-01T00:00:00Z")], False)])
@@ -111,17 +111,27 @@ def test_restore_warns_if_revokes_may_be_missing_from_the_history(runs, is_warne
 
     report = restore.report({"application": None, "dead_letters": False}, planned=plan(runs), loaded=loaded, restored=loaded, **facts)
 
-    assert ("The history of shop does not reach back to the backup" in report["text"]) == is_warned
+    assert ("cannot know what was revoked" in report["text"]) == is_warned
 
 
-@pytest.mark.parametrize(("subject", "status"), [("--all --task=shop.* --since=2h", 0), ("4 tasks: a b and others", 1)])
-def test_restore_skips_the_dead_letters_that_a_purge_has_reported(tmp_path, subject, status):
-    audit = {"directory": str(tmp_path), "record": run("dead-letters purge", subject) | {"id": "1"}}
+def test_report_ends_with_the_commands_for_the_review():
+    loaded = {"a": {"added": {"restored": 2, "doubtful": 1}, "omitted": {}}}
+    facts = {"file": "backup", "others": [], "manifest": {"saved": {}}, "applications": [], "now": 0, "check": False}
 
-    result = commands.run(["sh", "-c", f"""echo '{PURGED_LINE}["a", "b", "c"]' >&2; exit {status}"""], audit)
+    report = restore.report({"application": None, "dead_letters": False}, planned=plan(), loaded=loaded, restored={"a": {}}, **facts)
+
+    assert "Restored 2 tasks to review, 0 scheduled, 1 dead letters" in report["text"]
+    assert report["text"].endswith("dead-letters replay --all --reason restored")
+
+
+@pytest.mark.parametrize(("line", "effect", "status"), [(PURGED_LINE, "purged", 0), (REPLAYED_LINE, "replayed", 1)])
+def test_restore_skips_the_dead_letters_that_a_command_has_reported(tmp_path, line, effect, status):
+    audit = {"directory": str(tmp_path), "record": run("dead-letters") | {"id": "1"}, "application": "shop"}
+
+    result = commands.run(["sh", "-c", f"""echo '{line}["a", "b", "c"]' >&2; exit {status}"""], audit)
 
     assert result["stderr"] == ""
-    assert plan(Store(str(tmp_path)).history_with_purges())["selection"]["purged"] == {"shop": ["a", "b", "c"]}
+    assert plan(Store(str(tmp_path)).history_with_purges())["selection"][effect] == {"shop": ["a", "b", "c"]}
 
 
 def test_tasks_of_redis_are_refused_after_a_change_to_rabbitmq():

@@ -159,7 +159,7 @@ def test_what_redis_held_is_brought_back_and_runs(node: Node, orders: Celery, tm
         node.host.check_output("systemctl start celery-orders-beat 'celery-orders-worker@*' --all")
     shown, code = node.type_make(f"restore {extra}")
     assert code == 0, shown
-    node.host.check_output("celery-exec celery-platform backlog replay orders.tasks.batch_report --yes")
+    node.host.check_output("celery-exec celery-platform dead-letters replay --all --reason restored --yes")
     assert [result.get(timeout=20)["total"] for result in waiting] == [3, 6]
     assert later.id in node.host.check_output("celery-exec celery-platform scheduled list")
 
@@ -204,5 +204,5 @@ def test_a_backup_and_a_restore_that_were_killed_are_finished_by_the_next_ones(n
     assert not node.host.file("/var/lib/redis-restored").exists
     assert redis.dbsize() > 300_000
     node.host.check_output("systemctl start celery-orders-beat 'celery-orders-worker@*' --all")
-    node.host.check_output("celery-exec celery-platform backlog replay orders.tasks.batch_report --yes")
+    node.host.check_output("celery-exec celery-platform dead-letters replay --all --reason restored --yes")
     assert [result.get(timeout=60)["total"] for result in waiting] == [sum(range(size)) for size in range(200)]

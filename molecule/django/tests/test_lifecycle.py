@@ -150,8 +150,7 @@ def test_tasks_of_a_drained_host_survive_backup_and_restore(node, alerts):
 
     stack(node, "restore --yes")
     assert redis(node, f"AUTH {secret(node, 'redis_requirepass')}", "EXISTS shop:celery") == ["OK", "0"]
-    (row,) = json.loads(node.host.check_output("celery-exec celery-platform backlog list --json"))["set_aside"]
-    node.host.check_output("celery-exec celery-platform backlog replay %s --yes", row["task"])
+    stack(node, "dead-letters replay --all --reason restored --yes")
     stack(node, "undrain app1")
 
     assert greeting(node, queued) == "Hello"

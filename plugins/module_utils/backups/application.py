@@ -76,14 +76,24 @@ def save_letters(application: str, dest: str, recipients: Sequence[str]) -> int:
     return counts[rules.DEAD_LETTERS]
 
 
-def restore_tasks(application: str, path: str, request: Mapping[str, Any]) -> dict[str, Any]:
+def restore_tasks(application: str, path: str, request: Mapping[str, Any], dry_run: bool) -> dict[str, Any]:
     """Add the lines of a file to the application's broker, and return the numbers that were `added` and `omitted`. Raises ScriptError."""
     with tempfile.TemporaryFile(dir=os.path.dirname(path)) as stdin, open(path, "rb") as lines:
         stdin.write(json.dumps(request).encode() + b"\n")
         shutil.copyfileobj(lines, stdin)
         stdin.seek(0)
-        answer = answer_in("".join(_output(application, "celery-platform", "recovery", "restore", stdin=stdin)))
+        options = ["--dry-run"] if dry_run else []
+        answer = answer_in("".join(_output(application, "celery-platform", "recovery", "load", *options, stdin=stdin)))
     return dict(answer["celery-platform"])
+
+
+def lists_restored_tasks(application: str) -> bool:
+    """Return whether the release knows dead letters with the reason `restored`, which came with `recovery load`. Raises ScriptError."""
+    try:
+        list(_output(application, "celery-platform", "recovery", "load", "--help"))
+    except OldRelease:
+        return False
+    return True
 
 
 def pause(application: str, queue: str, details: Mapping[str, Any]) -> None:

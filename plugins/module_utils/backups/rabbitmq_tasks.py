@@ -1,4 +1,4 @@
-"""Read the countdowns, the paused queues and the held and set-aside tasks of a vhost, without delivering them."""
+"""Read all tasks of a vhost without delivering them, including those that workers have received but not acknowledged."""
 
 from __future__ import annotations
 
@@ -6,16 +6,15 @@ import base64
 import os
 import subprocess
 import tempfile
-from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from ..formats import recovery_rules as rules
-from ..formats.layout import DELAY_PROBES, LANE, OUTCOMES, PAUSE_PREFIX, SET_ASIDE_QUEUE
+from ..formats.layout import DELAY_PROBES, LANE, OLD_SET_ASIDE_QUEUE, OUTCOMES, TASK_EXCHANGE_PREFIX
 from ..rabbitmq import programs
 from ..rabbitmq.cli import Rabbit, RabbitError
 from ..rabbitmq.erlang import script
-from ..rabbitmq.survey import DELAY, DELAY_LEVELS, DELAY_QUEUE
+from ..rabbitmq.survey import DELAY, DELAY_LEVELS, DELAY_QUEUE, LETTER_QUEUES
 
 #: In the direction in which countdowns travel, so that none moves into a queue that has been read.
 DELAY_QUEUES = [f"celery_delayed_{level}" for level in reversed(range(DELAY_LEVELS))]
@@ -44,7 +43,7 @@ def _task(fields: list[str]) -> Task:
     name, routing_key, id_ = map(_text, fields[:3])
     if DELAY_QUEUE.fullmatch(name):
         kind, queue = rules.SCHEDULED, DELAY.sub("", routing_key)
-    elif name == SET_ASIDE_QUEUE:
+    elif name == OLD_SET_ASIDE_QUEUE:
         kind, queue = rules.SET_ASIDE, name
     elif lane := LANE.fullmatch(name):
         kind, queue = rules.QUEUED, lane[1]
@@ -54,21 +53,22 @@ def _task(fields: list[str]) -> Task:
     return Task(kind, queue, id_, properties, body)
 
 
-def read(rabbit: Rabbit, vhost: str, queues: Sequence[str], unread: Counter[str], only_ids: bool = False) -> Iterator[Task]:
-    """Yield each queue's tasks in order. `unread` receives the number of its other tasks, which are on their way to a worker.
+def read(rabbit: Rabbit, vhost: str, queues: Sequence[str], found: list[str], only_ids: bool = False) -> Iterator[Task]:
+    """Yield each queue's tasks in order. A task that moves meanwhile may occur twice. `found` receives the names of the queues.
 
     Raises:
-        RabbitError: if the node does not answer, or a queue has no leader.
+        RabbitError: if the node does not answer, or a queue cannot be read.
     """
     program = script(
         programs.PEEK,
-        programs.EACH_READY,
+        programs.READ_QUEUE,
         programs.SAVE_TASKS,
         VHost=vhost,
-        Names=[*DELAY_QUEUES, *queues, OUTCOMES, SET_ASIDE_QUEUE],
-        Read=[*DELAY_QUEUES, OUTCOMES, SET_ASIDE_QUEUE],
+        First=DELAY_QUEUES,
+        Names=[*queues, OUTCOMES, OLD_SET_ASIDE_QUEUE],
+        Ignored=LETTER_QUEUES,
         OnlyIDs=int(only_ids),
-        PausePrefix=PAUSE_PREFIX,
+        ExchangePrefix=TASK_EXCHANGE_PREFIX,
         LanePattern=f"^{LANE.pattern}$",
     )
     command, environment = [*rabbit.program(), "eval", program], os.environ | {"LC_ALL": "C.UTF-8"}
@@ -79,14 +79,11 @@ def read(rabbit: Rabbit, vhost: str, queues: Sequence[str], unread: Counter[str]
         for line in node.stdout or ():
             tag, *fields = line.rstrip("\n").split(" .")
             if tag == "queue":
-                name, state, count = map(_text, fields)
-                # A queue without a leader reports zero messages.
-                if state != "running":
-                    raise RabbitError(f"the queue {name} of the vhost {vhost} is not running (state: {state})")
-                unread[name] += int(count)
+                found.append(_text(fields[0]))
             elif tag == "message" and (task := _task(fields)).queue not in DELAY_PROBES.values():
                 # Workers store an outcome from any queue.
                 yield task._replace(queue=queues[0]) if task.queue == OUTCOMES else task
         if node.wait():
             errors.seek(0)
-            raise RabbitError(f"rabbitmqctl eval on {rabbit.node}: {errors.read(500).strip()}")
+            subject = f"the queue {found[-1]} of the vhost {vhost}" if found else f"the vhost {vhost}"
+            raise RabbitError(f"{subject} cannot be read on {rabbit.node}: {errors.read(500).strip()}")

@@ -24,8 +24,8 @@ DIRECTORY = "/var/lib/celery-platform-lock"
 LOG = "audit.log"
 #: Bytes at which the log is rotated. One rotated file is kept.
 LOG_SIZE = 1024**2
-#: Has the IDs of the dead letters that each run has purged, which do not fit into its record. The size holds 200,000 IDs.
-PURGES, PURGES_SIZE = "purged.log", 8 * 1024**2
+#: Has the effects of runs for a restore, such as the IDs of purged dead letters, which do not fit into a record. It holds 200,000 IDs.
+EFFECTS, EFFECTS_SIZE = "purged.log", 8 * 1024**2
 #: Seconds after its last renewal at which a lease expires.
 LEASE_SECONDS = 120
 FIELDS = (
@@ -93,7 +93,7 @@ class Store:
 
     def _rotate(self, name: str = LOG) -> None:
         with suppress(FileNotFoundError):
-            if (self.directory / name).stat().st_size >= (LOG_SIZE if name == LOG else PURGES_SIZE):
+            if (self.directory / name).stat().st_size >= (LOG_SIZE if name == LOG else EFFECTS_SIZE):
                 (self.directory / name).replace(self.directory / f"{name}.1")
 
     def _write(self, name: str, record: Record) -> None:
@@ -145,18 +145,18 @@ class Store:
         with self._exclusive():
             self._append(record)
 
-    def add_purge(self, run: str, ids: list[str]) -> None:
-        """Record the IDs of the dead letters that a run has purged."""
+    def add_effect(self, run: str, application: str, effect: Record) -> None:
+        """Record what a run has changed: `revoked`, `replayed` or `purged` IDs, `resumed` queues, or the `paused` details by queue."""
         with self._exclusive():
-            self._write(PURGES, {"id": run, "purged": ids})
+            self._write(EFFECTS, {"id": run, "application": application, **effect})
 
     def history_with_purges(self) -> list[Record]:
-        """Return all runs, oldest first. A run that has reported the IDs of the dead letters that it purged has them as `purged`."""
+        """Return all runs, oldest first, each with the fields of its effect if it has recorded one."""
         if not (runs := self.history(sys.maxsize)):
             return []
         with self._exclusive():
-            purges = {purge.get("id"): purge for purge in self._read(PURGES)}
-        return [run | purges.get(run["id"], {}) for run in runs]
+            effects = {effect.get("id"): effect for effect in self._read(EFFECTS)}
+        return [run | effects.get(run["id"], {}) for run in runs]
 
     def history(self, count: int) -> list[Record]:
         """Return the latest `count` runs, including the holder of the lock, oldest first. Damaged lines are skipped."""

@@ -217,19 +217,25 @@ Unforwarded = fun(Queue) ->
         _ -> 0 end end
 """
 
-#: Defines EachReady(Queue, Visit), which calls a function with each ready message of a quorum queue, in the order of their delivery.
-#: A peek walks the queue from its front, so this takes the messages' indexes from the queue's state once, and reads them from its Raft log.
+#: Defines Indexes(Server), the Raft indexes of all messages of a quorum queue in the order of their delivery, and ReadAll(Server, Indexes,
+#: Visit, 0), which calls a function with each of these messages that is still in the queue. Nothing is delivered.
+#: RabbitMQ's own counts are not used: they are 0 for a queue that answers late. Indexes fails without a leader, and for an unknown layout.
 #: Each page has a process and a reader of its own on the leader's node, because a reader goes stale when the log moves to new files.
-EACH_READY = r"""
+READ_QUEUE = r"""
 Drain = fun Drain(Messages, Taken) ->
     case rabbit_fifo_q:out(Messages) of empty -> lists:reverse(Taken); {First, Others} -> Drain(Others, [First | Taken]) end end,
-ReadyIndexes = fun(Server) ->
-    {ok, {_, Machine}, _} = ra:local_query(Server, fun(Machine) -> Machine end, 60000),
+Indexes = fun(Server) ->
+    {ok, Machine, _} = ra:consistent_query(Server, fun(Machine) -> Machine end, 60000),
     Enqueued = case element(3, Machine) of
         Messages when element(1, Messages) =:= rabbit_fifo_q -> Drain(Messages, []);
         Messages -> lqueue:to_list(Messages) end,
-    Returned = lqueue:to_list(element(5, Machine)),
-    lists:map(fun erlang:hd/1, Returned ++ Enqueued) end,
+    Ready = lists:map(fun erlang:hd/1, lqueue:to_list(element(5, Machine)) ++ Enqueued),
+    % Consumers hold these, or they are on their way to a dead letter exchange.
+    Keys = fun({rabbit_fifo_index, Map, _, _}) -> maps:keys(Map) end,
+    Taken = lists:usort(Keys(element(8, Machine)) ++ Keys(element(4, element(12, Machine)))) -- Ready,
+    Total = rabbit_fifo:query_messages_total(Machine),
+    Total = length(Taken) + length(Ready),
+    Taken ++ Ready end,
 IsMessage = fun(Field) -> is_tuple(Field) andalso lists:member(element(1, Field), [mc, basic_message]) end,
 ReadPage = fun
     ReadPage(Reader, [Index | Later] = Unread, Visit) ->
@@ -243,46 +249,46 @@ ReadPage = fun
 ReadAll = fun
     ReadAll(_, [], _, _) -> ok;
     ReadAll(Server, _, _, 5) -> error({cannot_read_the_log, Server});
-    ReadAll({_, Node} = Server, Indexes, Visit, Failures) ->
-        Page = lists:sublist(Indexes, 1000),
-        Later = lists:nthtail(length(Page), Indexes),
+    ReadAll({_, Node} = Server, Wanted, Visit, Failures) ->
+        Page = lists:sublist(Wanted, 1000),
+        Later = lists:nthtail(length(Page), Wanted),
         case erpc:call(Node, fun() -> ReadPage(ra:register_external_log_reader(Server), Page, Visit) end, 600000) of
             [] -> ReadAll(Server, Later, Visit, 0);
             Unread ->
                 % The log has moved, or the message has left the queue.
                 timer:sleep(200),
-                StillReady = sets:from_list(ReadyIndexes(Server), [{version, 2}]),
-                Remaining = [Index || Index <- Unread ++ Later, sets:is_element(Index, StillReady)],
-                ReadAll(Server, Remaining, Visit, case Remaining of Indexes -> Failures + 1; _ -> 0 end)
-        end end,
-EachReady = fun(Queue, Visit) -> ReadAll(amqqueue:get_pid(Queue), ReadyIndexes(amqqueue:get_pid(Queue)), Visit, 0) end
+                Staying = sets:from_list(Indexes(Server), [{version, 2}]),
+                Remaining = [Index || Index <- Unread ++ Later, sets:is_element(Index, Staying)],
+                ReadAll(Server, Remaining, Visit, case Remaining of Wanted -> Failures + 1; _ -> 0 end)
+        end end
 """
 
-#: Prints a line `queue` for each queue in Names that exists in VHost, and a line `message` for each message of those that are in Read,
-#: and of the task queues and lanes that are paused. Needs PEEK and EACH_READY.
-#: The line `queue` has the name, the state, and the number of messages that are not read. With OnlyIDs, messages have no content.
-#: PausePrefix, LanePattern: the names of the queues that hold pauses and held tasks.
+#: Prints a line `queue` for each queue of VHost that holds tasks, and a line `message` for each of its messages. Needs PEEK and READ_QUEUE.
+#: The order is First, the lanes, Names, and any other queue that an exchange is named after. With OnlyIDs, messages have no content.
+#: A second pass reads the messages that have arrived meanwhile, because a task can move into a queue that has been read.
+#: LanePattern, ExchangePrefix: the names of the lanes, and the start of the names of those exchanges. Ignored: queues without tasks.
 SAVE_TASKS = r"""
 Lookup = fun(Name) -> case rabbit_amqqueue:lookup(rabbit_misc:r(VHost, queue, Name)) of {ok, Found} -> [Found]; _ -> [] end end,
-Counts = fun(Queue) ->
-    {ok, Ready, _} = rabbit_amqqueue:stat(Queue),
-    [{_, Held}] = rabbit_amqqueue:info(Queue, [messages_unacknowledged]),
-    {Ready, if is_integer(Held) -> Held; true -> 0 end} end,
-IsPaused = fun(Name) -> [Queue || Queue <- Lookup(<<PausePrefix/binary, Name/binary>>), Counts(Queue) =/= {0, 0}] =/= [] end,
-Lanes = [Name || Queue <- rabbit_amqqueue:list(VHost), Name <- [element(4, amqqueue:get_name(Queue))],
-                 re:run(Name, LanePattern) =/= nomatch],
+HasExchange = fun(Name) ->
+    element(1, rabbit_exchange:lookup(rabbit_misc:r(VHost, exchange, <<ExchangePrefix/binary, Name/binary>>))) =:= ok end,
+AllNames = fun() ->
+    Others = lists:sort([element(4, amqqueue:get_name(Queue)) || Queue <- rabbit_amqqueue:list(VHost)]) -- (First ++ Names ++ Ignored),
+    {Lanes, Unlisted} = lists:partition(fun(Name) -> re:run(Name, LanePattern) =/= nomatch end, Others),
+    First ++ Lanes ++ Names ++ lists:filter(HasExchange, Unlisted) end,
 Save = fun(Name, Message) ->
     {Key, Properties, Headers, Body} = Decode(Message),
     ID = case lists:keyfind(<<"id">>, 1, Headers) of {_, _, Value} when is_binary(Value) -> Value; _ -> <<>> end,
     Content = case OnlyIDs of 1 -> [<<>>, <<>>]; 0 -> [rabbit_framing_amqp_0_9_1:encode_properties(Properties), Body] end,
     Print("message", [Name, Key, ID | Content]) end,
-[begin
-    {Ready, Held} = Counts(Queue),
-    [{_, State}] = rabbit_amqqueue:info(Queue, [state]),
-    Wanted = case lists:member(Name, Read ++ Lanes) orelse IsPaused(Name) of true -> Ready; false -> 0 end,
-    Print("queue", [Name, atom_to_binary(State), integer_to_binary(Ready - Wanted + Held + Unforwarded(Queue))]),
-    Wanted > 0 andalso EachReady(Queue, fun(Message) -> Save(Name, Message) end)
- end || Name <- Names ++ Lanes, Queue <- Lookup(Name)],
+SaveQueue = fun(Name, Queue, After) ->
+    Print("queue", [Name]),
+    Server = amqqueue:get_pid(Queue),
+    New = [Index || Index <- Indexes(Server), Index > After],
+    ReadAll(Server, New, fun(Message) -> Save(Name, Message) end, 0),
+    {Name, lists:max([After | New])} end,
+Pass = fun(Last) -> maps:from_list([SaveQueue(Name, Queue, maps:get(Name, Last, 0)) || Name <- AllNames(), Queue <- Lookup(Name)]) end,
+true = rabbit:is_running(),
+Pass(Pass(#{})),
 done
 """
 

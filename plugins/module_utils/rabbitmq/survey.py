@@ -18,7 +18,8 @@ from ..formats.layout import (
     LANE,
     LANE_KEY,
     LETTERS_IN_TRANSIT,
-    SET_ASIDE_QUEUE,
+    OLD_SET_ASIDE_QUEUE,
+    RESTORED_LETTERS,
     TASK_EXCHANGE_PREFIX,
     lane_name,
 )
@@ -29,7 +30,7 @@ from .cli import Rabbit, RabbitError
 from .erlang import script
 from .queries import query
 
-LETTER_QUEUES = [DEAD_LETTERS, EXPECTED_LETTERS, LETTERS_IN_TRANSIT]
+LETTER_QUEUES = [DEAD_LETTERS, EXPECTED_LETTERS, RESTORED_LETTERS, LETTERS_IN_TRANSIT]
 DELAY_QUEUE = re.compile(r"celery_delayed_\d+")
 #: The number of delay queues, and the words that a delay puts before a routing key (kombu/transport/native_delayed_delivery.py).
 DELAY_LEVELS = 28
@@ -44,14 +45,14 @@ TIMEOUT = 300
 
 def all_queues(queues: Iterable[str]) -> list[str]:
     """Return the names of all queues that hold an application's data."""
-    return [*queues, *LETTER_QUEUES, SET_ASIDE_QUEUE, *(f"celery_delayed_{level}" for level in range(DELAY_LEVELS))]
+    return [*queues, *LETTER_QUEUES, OLD_SET_ASIDE_QUEUE, *(f"celery_delayed_{level}" for level in range(DELAY_LEVELS))]
 
 
 def unread_item(queue: str) -> Item:
     """Describe a message of which only the queue is known."""
     if lane := LANE.fullmatch(queue):
         return Item(items.QUEUED, lane[1], examined=False)
-    if queue == SET_ASIDE_QUEUE:
+    if queue == OLD_SET_ASIDE_QUEUE:
         return Item(items.SET_ASIDE, examined=False)
     if DELAY_QUEUE.fullmatch(queue):
         return Item(items.SCHEDULED, examined=False)
@@ -61,7 +62,7 @@ def unread_item(queue: str) -> Item:
 def _item(queue: str, fields: list[bytes]) -> Item:
     key, task, codec, last_queue, first_queue, content_type = (field.decode(errors="replace") for field in fields[:-1])
     body, unread = fields[-1], unread_item(queue)
-    if queue == SET_ASIDE_QUEUE:
+    if queue == OLD_SET_ASIDE_QUEUE:
         key = ""
     if queue not in LETTER_QUEUES:
         return items.task_item(unread.kind, unread.queue or DELAY.sub("", key), {"task": task, "compression": codec}, content_type, body)
@@ -83,7 +84,7 @@ def count(rabbit: Rabbit, tally: Tally, vhost: str | None, queues: Iterable[str]
         programs.SURVEY_TASKS,
         OnlyVHost=vhost or "",
         Mark=mark,
-        Queues=[*queues, SET_ASIDE_QUEUE],
+        Queues=[*queues, OLD_SET_ASIDE_QUEUE],
         QueuePattern=f"^({DELAY_QUEUE.pattern}|{LANE.pattern})$",
         ExchangePrefix=TASK_EXCHANGE_PREFIX,
         DeadLetters=LETTER_QUEUES,
@@ -106,7 +107,7 @@ def count(rabbit: Rabbit, tally: Tally, vhost: str | None, queues: Iterable[str]
             if unread_item(queue).kind == items.QUEUED:
                 # A worker has received these already, so their content is of no concern.
                 tally.add(name, name, Item(items.UNACKNOWLEDGED, unread_item(queue).queue), int(fields[4]))
-            elif queue in (*LETTER_QUEUES, SET_ASIDE_QUEUE):
+            elif queue in (*LETTER_QUEUES, OLD_SET_ASIDE_QUEUE):
                 # A command holds the dead letters while it lists them.
                 tally.add(name, name, unread_item(queue), int(fields[4]))
             continue

@@ -55,6 +55,11 @@ def application_of(key: bytes) -> str:
     return re.sub(r"[^\w.-]", "?", prefix[:40].decode(errors="replace")) if colon else "(no prefix)"
 
 
+def prefix_of(key: bytes) -> bytes:
+    """Return an application's key prefix with its colon, or nothing if the key has none."""
+    return key[: key.find(b":") + 1]
+
+
 def databases(client: Client) -> Iterator[int]:
     """Select each database that holds keys, and yield its number."""
     for number in re.findall(rb"(?m)^db(\d+):", client("INFO", "keyspace")):
@@ -144,7 +149,7 @@ def task_id(store: Store, field: int | bytes, message: bytes) -> bytes:
         # Celery's message protocol 1 has no ID header, and some clients write no headers at all.
         return bytes(((envelope.get("headers") or {}).get("id") or envelope["properties"]["correlation_id"]).encode())
     except (TypeError, LookupError, AttributeError, ValueError):
-        return hashlib.sha256(message).digest()
+        return hashlib.sha256(message).hexdigest().encode()
 
 
 def counts(client: Client) -> dict[str, dict[str, int]]:

@@ -4,27 +4,21 @@ from __future__ import annotations
 
 import hashlib
 import json
-import re
 import time
-from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from ..formats import layout, revoke_rules
 from ..formats import recovery_rules as rules
-from ..formats.plain_layout import MALFORMED, queue_of_list, task_name
+from . import restored_keys, restored_letters
+from .batches import Write, write_all
 from .client import Client, RedisError
-from .contents import OWN_PREFIX, RESULT, Store, application_of, databases, pages, parsed, scan, set_aside_entry, stores, task_id
+from .contents import RESULT, Store, application_of, databases, pages, parsed, prefix_of, scan, set_aside_entry, stores, task_id
 
-FINISHED = ("SUCCESS", "FAILURE", "REVOKED")
-PAUSE = re.compile(f"[^:]+:{layout.PAUSE_PREFIX}(.+)".encode(), re.DOTALL)
-#: Characters of the name of a set-aside task (celery_platform/_brokers/redis/message.py, bounded_name).
-NAME_LENGTH = 255
-#: Keys whose existence one round trip checks.
-PAGE = 100
+#: The kinds of stores, with the tasks that a worker would have run earlier first.
+ORDER = ("unacknowledged", rules.SCHEDULED, rules.QUEUED, rules.SET_ASIDE, rules.DEAD_LETTERS)
 
 #: An application and a task ID.
 Task = tuple[str, bytes]
@@ -32,21 +26,34 @@ Task = tuple[str, bytes]
 
 @dataclass(frozen=True)
 class Selection:
-    """Which data a restore adds. `revoked` and `purged` have task IDs from the history of operations, by application."""
+    """Which data a restore adds. `revoked`, `replayed`, `purged` and `resumed` come from the history, by application."""
 
     #: Empty for all applications.
     application: str = ""
     only_dead_letters: bool = False
-    #: Whether future countdowns are scheduled again. If Redis has not lost its data, a missing countdown was cancelled or run early.
+    #: Whether countdowns, RedBeat's entries and pauses return. If Redis has not lost its data, a missing one was removed on purpose.
     reschedule: bool = True
     revoked: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    replayed: Mapping[str, Sequence[str]] = field(default_factory=dict)
     purged: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    resumed: Mapping[str, Sequence[str]] = field(default_factory=dict)
     #: The error for each application whose tasks must not be added, because its workers no longer read Redis.
     refusals: Mapping[str, str] = field(default_factory=dict)
 
     def includes(self, key: bytes, kind: str = "") -> bool:
         """Return whether a key, which may be a store of this kind, is selected."""
         return self.application in ("", application_of(key)) and (kind == rules.DEAD_LETTERS or not self.only_dead_letters)
+
+    def situation(self, application: str, taken: float) -> rules.Situation:
+        """Return what is known about an application since a backup of this Unix time."""
+        return rules.Situation(
+            taken=taken,
+            is_lost=self.reschedule,
+            only_dead_letters=self.only_dead_letters,
+            revoked=self.revoked.get(application, ()),
+            replayed=self.replayed.get(application, ()),
+            purged=self.purged.get(application, ()),
+        )
 
 
 class Entry(NamedTuple):
@@ -77,28 +84,8 @@ def _key_types(store: Store) -> dict[bytes, str]:
     return {store.key: "list"} | ({entry[0]: "zset"} if entry else {})
 
 
-def _prefix(key: bytes) -> bytes:
-    return key[: key.find(b":") + 1]
-
-
-def _headers(store: Store, message: bytes) -> dict[str, Any]:
-    try:
-        return dict((parsed(message)[0] if store.kind == "unacknowledged" else parsed(message))["headers"])
-    except MALFORMED:
-        return {}
-
-
-def _set_aside(store: Store, message: bytes) -> tuple[bytes, bytes]:
-    """Return the member in the index of set-aside tasks for a task of another store, and the message as a queue stores it."""
-    name = store.key.removeprefix(_prefix(store.key)).decode(errors="replace")
-    queue = name.removeprefix(layout.tasks_key("")) if store.index_key else queue_of_list(name)
-    content, priority = parsed(message), 0
-    if store.kind == "unacknowledged" and isinstance(content, list) and len(content) == 3:
-        content, queue = content[0], str(content[2])
-        message = json.dumps(content).encode()
-    with suppress(*MALFORMED):
-        priority = min(max(int(content["properties"]["priority"]), layout.PRIORITIES[0]), layout.PRIORITIES[-1])
-    return layout.set_aside_member(queue, priority, task_name(content)[:NAME_LENGTH] or "?").encode(errors="replace"), message
+def _text(data: bytes) -> str:
+    return data.decode(errors="replace")
 
 
 class Merge:
@@ -117,17 +104,22 @@ class Merge:
 
     def __init__(self, source: Client, target: Client, created: int, selection: Selection) -> None:
         self._source, self._target, self._created, self._selection = source, target, created, selection
-        #: Numbers by kind, with `other` for all remaining keys.
+        #: Numbers by the decision for a task or a dead letter, and by the kind of a key.
         self.added: Counter[str] = Counter()
         #: Numbers of tasks and dead letters by the reason for skipping them.
         self.skipped: Counter[str] = Counter()
-        #: The queues that were paused, by application. The pauses are not copied.
+        #: The queues whose pause is copied, by application.
         self.pauses: dict[str, list[str]] = {}
-        #: The kind under which each missing task is added.
-        self._fields: dict[Store, dict[int | bytes, str]] = {}
+        #: The names of the RedBeat entries that skip a run, and the keys that are not copied because their meaning is unknown.
+        self.overdue: list[str] = []
+        self.unknown: list[str] = []
+        #: The decision for each task that is added.
+        self._decisions: dict[Store, dict[int | bytes, str]] = defaultdict(dict)
         self._revokes: dict[bytes, dict[str, float]] = {}
-        self._purged = {name: {id_.encode() for id_ in ids} for name, ids in selection.purged.items()}
+        self._last_failed = time.time()
         self._saved = stores(source)
+        applications = {application_of(store.key) for store in self._saved}
+        self._situations = {name: selection.situation(name, created) for name in applications}
         self._live_databases = list(databases(target))
         self._compare_tasks([store for store in self._saved if selection.includes(store.key, store.kind)])
 
@@ -150,160 +142,162 @@ class Merge:
                 held[entry.task] -= 1
                 paired.add((entry.store, entry.field))
         for entry in entries(self._source, saved):
-            if (entry.store, entry.field) in paired:
-                self.skipped[rules.PRESENT] += 1
-            elif held[entry.task] > 0:
+            is_present = (entry.store, entry.field) in paired
+            if not is_present and held[entry.task] > 0:
                 held[entry.task] -= 1
-                self.skipped[rules.PRESENT] += 1
-            else:
-                self._decide(entry)
+                is_present = True
+            self._decide(entry, is_present)
 
-    def _decide(self, entry: Entry) -> None:
-        """Count a task that the target lacks as added or as skipped."""
-        store, (application, id_) = entry.store, entry.task
-        if store.kind == rules.DEAD_LETTERS:
-            if not self._purged.get(application, set()).isdisjoint((id_, entry.field, rules.ALL.encode())):
-                self.skipped[rules.PURGED] += 1
-            elif self._state_since_backup(entry) == "SUCCESS":
-                self.skipped[rules.FINISHED] += 1
-            else:
-                self._add(entry, rules.DEAD_LETTERS)
-        elif revoke_rules.is_revoked(_headers(store, entry.message), self._revokes_of(store)):
-            self.skipped[rules.REVOKED] += 1
-        elif self._state_since_backup(entry) in FINISHED:
-            self.skipped[rules.FINISHED] += 1
-        else:
-            self._add(entry, rules.SCHEDULED if self._is_future(entry) else rules.SET_ASIDE)
-
-    def _add(self, entry: Entry, kind: str) -> None:
-        if refusal := self._selection.refusals.get(entry.task[0]):
+    def _decide(self, entry: Entry, is_present: bool) -> None:
+        application = entry.task[0]
+        decision = rules.decide(self._facts(entry, is_present), self._situations[application])
+        if decision in rules.SKIPPED:
+            self.skipped[decision] += 1
+            return
+        if refusal := self._selection.refusals.get(application):
             raise RedisError(refusal)
-        self._fields.setdefault(entry.store, {})[entry.field] = kind
-        self.added[kind] += 1
+        self._decisions[entry.store][entry.field] = decision
+        self.added[decision] += 1
 
-    def _is_future(self, entry: Entry) -> bool:
-        """Return whether a task cannot have run since the backup. A held task has a negative score."""
-        if entry.store.kind != rules.SCHEDULED or not self._selection.reschedule:
-            return False
-        self._source("SELECT", entry.store.database)
-        return float(self._source("ZSCORE", entry.store.index_key, entry.field) or 0) > time.time()
+    def _facts(self, entry: Entry, is_present: bool) -> rules.Saved:
+        store, id_ = entry.store, _text(entry.task[1])
+        kind = rules.QUEUED if store.kind == "unacknowledged" else store.kind
+        if is_present:
+            return rules.Saved(kind, is_present=True)
+        state = self._state_since_backup(entry)
+        if kind == rules.DEAD_LETTERS and isinstance(entry.field, bytes):
+            return rules.Saved(kind, (id_, _text(entry.field)), state=state)
+        content, _ = restored_letters.unpacked(store, entry.message)
+        is_revoked = revoke_rules.is_revoked(restored_letters.headers_of(content), self._revokes_of(store))
+        # A held task has a negative score.
+        is_future = kind == rules.SCHEDULED and float(self._score(store, entry.field) or 0) > time.time()
+        return rules.Saved(kind, (id_,), is_revoked=is_revoked, is_future=is_future, state=state)
+
+    def _score(self, store: Store, name: int | bytes) -> bytes | None:
+        score: bytes | None = self._source("ZSCORE", store.index_key, name)
+        return score
 
     def _revokes_of(self, store: Store) -> dict[str, float]:
         """Return the Unix times of an application's revokes in the backup, in the target and in the history."""
-        prefix = _prefix(store.key)
+        prefix = prefix_of(store.key)
         if prefix not in self._revokes:
-            in_history = self._selection.revoked.get(application_of(prefix), ())
+            in_history = self._situations[application_of(store.key)].revoked
             revokes = self._revokes[prefix] = dict.fromkeys(map(json.dumps, in_history), time.time())
             for client in (self._source, self._target):
                 client("SELECT", store.database)
                 found = client("ZRANGE", prefix + layout.REVOKES.encode(), 0, -1, "WITHSCORES")
                 for member, score in zip(found[::2], found[1::2], strict=True):
-                    revoke = member.decode(errors="replace")
+                    revoke = _text(member)
                     revokes[revoke] = max(float(score) / revoke_rules.MICROSECONDS, revokes.get(revoke, 0))
         return self._revokes[prefix]
 
-    def _state_since_backup(self, entry: Entry) -> object:
-        """Return the state of a task's live result, or None unless that result is readable and newer than the backup."""
+    def _state_since_backup(self, entry: Entry) -> str:
+        """Return the state of a task's live result, or '' unless that result is readable and newer than the backup."""
         # Celery 5.4 puts an underscore after the prefix.
-        names = [_prefix(entry.store.key) + start + RESULT + entry.task[1] for start in (b"", b"_")]
+        names = [prefix_of(entry.store.key) + start + RESULT + entry.task[1] for start in (b"", b"_")]
         for database in self._live_databases:
             _, texts = self._target.pipeline([("SELECT", database), ("MGET", *names)])
             for text in filter(None, texts):
-                _, saved = self._source.pipeline([("SELECT", database), ("MGET", *names)])
-                self._source("SELECT", entry.store.database)
-                with suppress(*MALFORMED):
-                    result = parsed(text)
-                    done = datetime.fromisoformat(result["date_done"])
-                    if text not in saved and done.replace(tzinfo=done.tzinfo or UTC).timestamp() >= self._created:
-                        return result["status"]
-        return None
-
-    def _is_copied(self, key: bytes) -> bool:
-        if not self._selection.includes(key):
-            return False
-        if paused := PAUSE.fullmatch(key):
-            self.pauses.setdefault(application_of(key), []).append(paused[1].decode(errors="replace"))
-            return False
-        if key.startswith(_prefix(key) + layout.wake_key("").encode()):
-            return False
-        # The owner is a command that was running when the backup was taken.
-        return not key.startswith(OWN_PREFIX) and not key.endswith(layout.SET_ASIDE_OWNER.encode())
-
-    def _missing_keys(self) -> Iterator[list[bytes]]:
-        """Yield pages of the keys without tasks that the target lacks, wholly or in part. Their database is selected on both servers."""
-        for database in databases(self._source):
-            self._target("SELECT", database)
-            of_tasks = {key for store in self._saved if store.database == database for key in _key_types(store)}
-            for page in scan(self._source):
-                wanted = [key for key in page if key not in of_tasks and self._is_copied(key)]
-                for start in range(0, len(wanted), PAGE):
-                    names = wanted[start : start + PAGE]
-                    found = zip(names, self._target.pipeline(("EXISTS", key) for key in names), strict=True)
-                    yield [key for key, exists in found if not exists or (RESULT not in key and self._additions(key))]
-
-    def _additions(self, key: bytes) -> list[tuple[str | bytes, ...]]:
-        """Return the commands that add the missing members to a key that both servers have. Live values win."""
-        source, target = self._source, self._target
-        kind = source("TYPE", key)
-        if kind != target("TYPE", key):
-            return []
-        if kind == "list":
-            missing = Counter(source("LRANGE", key, 0, -1)) - Counter(target("LRANGE", key, 0, -1))
-            return [("RPUSH", key, item) for item in missing.elements()]
-        if kind == "set":
-            return [("SADD", key, member) for member in set(source("SMEMBERS", key)) - set(target("SMEMBERS", key))]
-        if kind == "zset":
-            members = set(source("ZRANGE", key, 0, -1)) - set(target("ZRANGE", key, 0, -1))
-            return [("ZADD", key, "NX", source("ZSCORE", key, member), member) for member in members]
-        if kind == "hash":
-            fields = set(source("HKEYS", key)) - set(target("HKEYS", key))
-            return [("HSETNX", key, field, source("HGET", key, field)) for field in fields]
-        return []
+                _, saved, _ = self._source.pipeline([("SELECT", database), ("MGET", *names), ("SELECT", entry.store.database)])
+                # The backup's time has whole seconds.
+                if text not in saved:
+                    return rules.state_since(parsed(text), self._created)
+        return ""
 
     def apply(self, check: bool = False) -> None:
         """Write the difference, or with `check` only complete the counts. After an interruption, a new Merge finds the remainder."""
-        # Tasks come last, so that the tasks that workers find have their chords' counters and results.
-        for names in self._missing_keys():
-            self.added.update("results" if RESULT in key else "other" for key in names)
-            for key in () if check else names:
-                self._copy_key(key)
-        for store, kinds in () if check else self._fields.items():
-            self._target("SELECT", store.database)
+        # Tasks come first, because a large number of results takes long, and matters less.
+        if not check:
+            for store in sorted(self._decisions, key=lambda store: ORDER.index(store.kind)):
+                self._source("SELECT", store.database)
+                write_all(self._target, store.database, self._task_writes(store))
+        for database in databases(self._source):
+            self._target("SELECT", database)
+            for kind, writes in self._key_writes(database).items():
+                counted = self._counted(kind, writes)
+                write_all(self._target, database, (write for write in counted if not check))
+
+    def _counted(self, kind: str, writes: Iterable[Write]) -> Iterator[Write]:
+        for write in writes:
+            self.added[kind] += 1
+            yield write
+
+    def _task_writes(self, store: Store) -> Iterator[Write]:
+        """Yield a write for each missing task. It includes the index, without which no worker or command would find the task."""
+        decisions = self._decisions[store]
+        if listing := set_aside_entry(store):
+            index, member = listing
+            since = self._source("ZSCORE", index, member) or self._created
             for page in pages(self._source, store):
-                if unchanged := {name: message for name, message in page.items() if kinds.get(name) == store.kind}:
-                    self._copy_tasks(store, unchanged)
-                for name, message in page.items():
-                    if name in kinds and name not in unchanged:
-                        self._add_set_aside(_prefix(store.key), *_set_aside(store, message))
-
-    def _add_set_aside(self, prefix: bytes, member: bytes, message: bytes) -> None:
-        listing = ("ZADD", prefix + layout.SET_ASIDE_INDEX.encode(), "NX", int(time.time()), member)
-        self._target.pipeline([("MULTI",), listing, ("RPUSH", prefix + layout.set_aside_key("").encode() + member, message), ("EXEC",)])
-
-    def _copy_key(self, key: bytes) -> None:
-        left, content = self._source.pipeline([("PTTL", key), ("DUMP", key)])
-        if content is None:
+                for name in filter(decisions.__contains__, page):
+                    yield [("ZADD", index, "NX", since, member), ("RPUSH", store.key, page[name])]
             return
-        try:
-            # To RESTORE, 0 means no expiry.
-            self._target("RESTORE", key, 0 if left == -1 else max(left, 1), content)
-        except RedisError as error:
-            if not str(error).startswith("BUSYKEY"):
-                raise
-            for command in self._additions(key):
-                self._target(*command)
+        for name, message, score in self._oldest_first(store):
+            if decisions[name] == rules.RESTORED:
+                yield self._as_letter(store, name, message)
+            elif decisions[name] == rules.DOUBTFUL:
+                yield [("HSET", store.key, name, restored_letters.doubtful(message)), ("ZADD", store.index_key, "NX", score, name)]
+            else:
+                yield [("HSET", store.key, name, message), ("ZADD", store.index_key, "NX", score, name)]
 
-    def _copy_tasks(self, store: Store, messages: dict[int | bytes, bytes]) -> None:
-        if entry := set_aside_entry(store):
-            # No command finds a list that is not in the index, and a replay removes an empty list from it.
-            listing = ("ZADD", entry[0], "NX", self._source("ZSCORE", *entry) or self._created, entry[1])
-            self._target.pipeline([("MULTI",), listing, ("RPUSH", store.key, *messages.values()), ("EXEC",)])
+    def _oldest_first(self, store: Store) -> Iterator[tuple[int | bytes, bytes, bytes]]:
+        """Yield the position or field, the message and the score of each missing task, in the order of their delivery."""
+        wanted = self._decisions[store]
+        if store.index_key:
+            scores = {name: self._score(store, name) or b"0" for name in wanted}
+            for name in sorted(scores, key=lambda name: (float(scores[name]), name)):
+                yield name, self._source("HGET", store.key, name), scores[name]
             return
-        scores = zip(self._source("ZMSCORE", store.index_key, *messages), messages, strict=True)
-        indexed = [word for score, field in scores if score is not None for word in (score, field)]
-        # A message without its index entry would never be delivered.
-        self._target("MULTI")
-        self._target("HSET", store.key, *(word for pair in messages.items() for word in pair))
-        if indexed:
-            self._target("ZADD", store.index_key, "NX", *indexed)
-        self._target("EXEC")
+        # LINDEX would walk the list for each task. A full rotation leaves the temporary server's list as it was.
+        for position in reversed(range(self._source("LLEN", store.key))):
+            message = self._source("LMOVE", store.key, store.key, "RIGHT", "LEFT")
+            if position in wanted:
+                yield position, message, b"0"
+
+    def _as_letter(self, store: Store, name: int | bytes, message: bytes) -> Write:
+        self._last_failed += rules.ORDER_STEP
+        prefix, id_ = prefix_of(store.key), _text(task_id(store, name, message))
+        key = rules.restored_key(id_, self._last_failed)
+        return [
+            ("HSET", prefix + layout.RESTORED_LETTERS.encode(), key, restored_letters.of_task(store, id_, message, self._last_failed)),
+            ("ZADD", prefix + layout.LETTER_INDEXES[layout.RESTORED_LETTERS].encode(), repr(self._last_failed), key),
+        ]
+
+    def _key_writes(self, database: int) -> dict[str, Iterable[Write]]:
+        """Return the writes for the selected database's keys without tasks, by kind, the most urgent first."""
+        of_tasks = {key for store in self._saved if store.database == database for key in _key_types(store)}
+        found: dict[str, set[bytes]] = defaultdict(set)
+        for page in self._selected_keys():
+            for key in page:
+                if key not in of_tasks and (kind := restored_keys.kind_of(key)) != restored_keys.RESULTS:
+                    found[kind].add(key)
+        self.unknown += [_text(key) for key in found[restored_keys.UNKNOWN] if not self._target("EXISTS", key)]
+        if not self._selection.reschedule:
+            found[restored_keys.PAUSES] = found[restored_keys.SCHEDULES] = set()
+        keys = restored_keys.Keys(self._source, self._target)
+        schedules = found[restored_keys.SCHEDULES]
+        return {
+            restored_keys.REVOKES: keys.missing(found[restored_keys.REVOKES], merges=True),
+            restored_keys.PAUSES: keys.missing(self._lasting_pauses(found[restored_keys.PAUSES])),
+            restored_keys.CHORDS: keys.missing(found[restored_keys.CHORDS], merges=True),
+            restored_keys.SCHEDULES: (write for due_times in schedules for write in keys.entries(due_times, self.overdue)),
+            restored_keys.RESULTS: (write for page in self._result_keys() for write in keys.missing(page)),
+        }
+
+    def _selected_keys(self) -> Iterator[list[bytes]]:
+        for page in scan(self._source):
+            yield [key for key in page if self._selection.includes(key)]
+
+    def _result_keys(self) -> Iterator[list[bytes]]:
+        """Yield pages of the results' keys, which can be too many to keep."""
+        for page in self._selected_keys():
+            yield [key for key in page if restored_keys.kind_of(key) == restored_keys.RESULTS]
+
+    def _lasting_pauses(self, keys: Iterable[bytes]) -> list[bytes]:
+        lasting = []
+        for key in keys:
+            application, queue = application_of(key), _text(key.removeprefix(prefix_of(key) + layout.PAUSE_PREFIX.encode()))
+            if queue not in self._selection.resumed.get(application, ()):
+                self.pauses.setdefault(application, []).append(queue)
+                lasting.append(key)
+        return lasting

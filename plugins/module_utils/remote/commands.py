@@ -16,10 +16,12 @@ from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from typing import IO, Any
 
-from ..formats.text import PURGED_LINE, TASKS_LINE
+from ..formats.text import PURGED_LINE, REPLAYED_LINE, TASKS_LINE
 from ..host.audit_log import Store
 
 CHUNK = 65536
+#: The effect that each of these lines reports.
+EFFECT_LINES = {PURGED_LINE: "purged", REPLAYED_LINE: "replayed"}
 Result = dict[str, Any]
 Emit = Callable[[dict[str, Any]], None]
 
@@ -59,11 +61,20 @@ def _recorded(audit: dict[str, Any] | None) -> Iterator[Result]:
     log(**details, outcome=outcome, ended=datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z"))
 
 
-def _record_purge(audit: dict[str, Any] | None, line: str, result: Result) -> None:
+def _reported_effect(line: str) -> dict[str, Any] | None:
+    """Return the effect that a line of standard error reports, if it is such a line."""
+    for start, name in EFFECT_LINES.items():
+        if line.startswith(start):
+            with suppress(ValueError):
+                return {name: json.loads(line.removeprefix(start))}
+    return None
+
+
+def _record_effect(audit: dict[str, Any] | None, effect: dict[str, Any], result: Result) -> None:
     try:
         if audit:
-            Store(audit["directory"]).add_purge(audit["record"]["id"], json.loads(line.removeprefix(PURGED_LINE)))
-    except (OSError, ValueError) as error:
+            Store(audit["directory"]).add_effect(audit["record"]["id"], audit.get("application", ""), effect)
+    except OSError as error:
         result["unrecorded"] = str(error)
 
 
@@ -71,6 +82,7 @@ def run(argv: list[str], audit: dict[str, Any] | None = None, input: str = "", e
     """Return a command's `rc`, `stdout` and `stderr`.
 
     `audit` has the log's `directory`, the `record`, any `unknown_error`, and `may_lack_letters` if other applications get the same IDs.
+    The `effect` on its `application` is recorded if the command succeeds.
     As a streaming call, it also emits each `line` of standard error. It ignores `messages`, so the command outlives a lost connection.
     """
     with _recorded(audit) as result, ThreadPoolExecutor() as threads:
@@ -81,14 +93,16 @@ def run(argv: list[str], audit: dict[str, Any] | None = None, input: str = "", e
         output, lines = threads.submit(process.communicate, input.encode()), []
         with errors:
             for line in errors:
-                if line.startswith(PURGED_LINE.encode()):
-                    _record_purge(audit, line.decode(errors="replace"), result)
+                if effect := _reported_effect(line.decode(errors="replace")):
+                    _record_effect(audit, effect, result)
                     continue
                 lines.append(line.decode(errors="replace"))
                 if emit:
                     emit({"line": lines[-1]})
         stdout = output.result()[0].decode(errors="replace")
         result |= {"rc": process.returncode, "stdout": stdout.rstrip("\r\n"), "stderr": "".join(lines).rstrip("\r\n")}
+        if audit and audit.get("effect") and not process.returncode:
+            _record_effect(audit, audit["effect"], result)
     return result
 
 

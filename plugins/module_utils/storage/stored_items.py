@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 
 from ..formats.layout import BOUND_CIPHERTEXT, ENCRYPTED, HELD_SCORES, KEY_ID_SIZE, PING, SCHEDULED_SCORES, UNBOUND_CIPHERTEXT
 from ..formats.plain_layout import MALFORMED
+from ..formats.recovery_rules import RESTORED
 from ..host.text import printable
 
 QUEUED, SCHEDULED, UNACKNOWLEDGED, DEAD_LETTER, RESULT = "queued", "scheduled", "unacknowledged", "dead letter", "result"
@@ -96,6 +97,9 @@ def dead_letter(document: bytes) -> Item:
         letter = json.loads(document)
         original = letter["original"]
         item = task_item(DEAD_LETTER, original["queue"], original["headers"], original["content_type"], _bytes(original["body"]))
+        # A restore of Redis writes a fixed error, which no worker decodes.
+        if letter["reason"] == RESTORED:
+            return item
         # The message of such a letter was unreadable from the start.
         encodings = set() if letter["reason"] == "undecodable" else {*item.encodings, encoding_of(_bytes(letter["said"][2]))}
         return item._replace(encodings=tuple(sorted(encodings)))

@@ -45,8 +45,8 @@ EVENT_EXCHANGES = (layout.EVENTS, layout.PERIODIC_EVENTS)
 PAUSES = f"{layout.PAUSE_PREFIX}.+"
 #: The queues of dead letters. The second holds expected failures, which raise no alert. The third is used to free disk space.
 LETTERS = (layout.DEAD_LETTERS, layout.EXPECTED_LETTERS, layout.LETTERS_IN_TRANSIT)
-#: The queues in which tasks wait for an operator.
-KEPT = (*LETTERS, layout.SET_ASIDE_QUEUE)
+#: The queues in which tasks wait for an operator. Restored tasks have no maximum number, and expire by their own TTL.
+KEPT = (*LETTERS, layout.RESTORED_LETTERS)
 
 
 @dataclass(frozen=True)
@@ -168,7 +168,7 @@ def _permissions(vhosts: Sequence[Vhost], users: Sequence[Login], earlier: bool)
     """
     for vhost in vhosts:
         queues = [queue.replace(".", "[.]") for queue in vhost.queues]
-        read_from = [*queues, layout.OUTCOMES]
+        read_from = [*queues, layout.OUTCOMES, layout.OLD_SET_ASIDE_QUEUE]
         entrances = [*queues, f"celery_delayed_{DELAY_LEVELS - 1}"]
         sent_to = [*(TASKS + name for name in entrances), layout.EVENTS, layout.BROADCAST_EXCHANGE, *(entrances if earlier else [])]
         letters = [LETTER_EXCHANGE, *([layout.DEAD_LETTERS] if earlier else [])]
@@ -199,7 +199,7 @@ def _policies(vhost: Vhost, limits: Limits) -> Iterator[Entry]:
         return {**place, "apply-to": "queues", "priority": priority, "definition": definition}
 
     # It matches by exclusion, so it also covers a queue that was removed from the list and still holds tasks.
-    others = ["celery_delayed_[0-9]+", *KEPT, PAUSES, layout.HELD_INDEX, layout.REVOKES, *TEMPORARY]
+    others = ["celery_delayed_[0-9]+", *KEPT, layout.OLD_SET_ASIDE_QUEUE, PAUSES, layout.HELD_INDEX, layout.REVOKES, *TEMPORARY]
     tasks = {
         "delivery-limit": DELIVERY_LIMIT,
         "dead-letter-exchange": LETTER_EXCHANGE,

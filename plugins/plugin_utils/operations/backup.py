@@ -126,7 +126,7 @@ def combine(
             if "saved" not in by_host.get(host, {}):
                 raise RefusedError(f"No backup was created, because {TITLES[broker]} on {host} could not be saved.")
             results.append((host, {"parts": {REDIS_PART: redis_path}, **by_host[host]}))
-    manifest: dict[str, Any] = {"time": planned["time"], "data": dict(data), "applications": {}, "saved": {}, "passing": {}, "omitted": []}
+    manifest: dict[str, Any] = {"time": planned["time"], "data": dict(data), "applications": {}, "saved": {}, "omitted": []}
     hosts, problems = {name: host for host, name in planned["applications"].items()}, []
     for name in (application["name"] for application in applications if application["hosts"]):
         result = described.get(hosts.get(name, ""), {})
@@ -142,7 +142,6 @@ def combine(
     parts: dict[str, dict[str, str]] = {}
     for host, result in results:
         parts.setdefault(host, {}).update(result["parts"])
-        manifest["passing"] |= result.get("passing", {})
         manifest["omitted"] += result.get("omitted", ())
         for name, counts in result["saved"].items():
             total = manifest["saved"].setdefault(name, {})

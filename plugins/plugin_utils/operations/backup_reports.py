@@ -136,6 +136,8 @@ def manifest_lines(manifest: Mapping[str, Any]) -> list[str]:
     lines = [backup_table(manifest["saved"])]
     described = manifest.get("applications", {})
     lines += [f"{name} ran the commit {one['commit']}." for name, one in described.items() if one["commit"]]
+    # Version 0.10.0 saved only the paused queues of RabbitMQ.
     for name, count in manifest.get("passing", {}).items():
-        lines.append(f"RabbitMQ: {count} tasks of {name} were passing through active queues, and are not included.")
+        if count:
+            lines.append(f"WARNING: The backup lacks {count} tasks of {name} that were in active queues of RabbitMQ.")
     return lines + [f"WARNING: The backup lacks {text}." for text in manifest.get("omitted", ())]

@@ -402,7 +402,7 @@ MAINTAIN = (
     Operation(
         "restore",
         "operations.restore",
-        "Add a backup's data to the brokers. Tasks that may have run are set aside.",
+        "Add a backup's data to the brokers. Tasks that may have run become dead letters.",
         (
             Option("file", "redis_restore_file", "The backup, instead of the latest one.", Kind.PATH, "FILE"),
             Option("application", "restore_application", "Restore only this application.", Kind.APPLICATION, "APP"),

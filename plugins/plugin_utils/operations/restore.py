@@ -8,67 +8,31 @@ from datetime import UTC, datetime
 from typing import Any
 
 from ...module_utils.formats import recovery_rules as rules
-from ...module_utils.formats.text import TASKS_LINE
 from ...module_utils.host.text import duration
 from ..commands import command
 from .backup import application_hosts, rabbitmq_host
 from .backup_reports import MOST_SHOWN, backup_time, manifest_lines, redis_masters
 from .data_identity import live_ids
+from .history_effects import History
 from .options import RefusedError
 
 Facts = Mapping[str, Any]
 
 #: The decrypted snapshot of Redis. An application's part of a RabbitMQ backup is `<application>.jsonl`.
 REDIS_FILE = "redis.rdb"
-ADDED = {rules.SET_ASIDE: "set aside", rules.SCHEDULED: "scheduled", rules.DEAD_LETTERS: "dead letters", "results": "results"}
+#: The effects in the history that keep a task or a dead letter from returning.
+REMOVALS = ("revoked", "replayed", "purged")
+ADDED = {rules.RESTORED: "tasks to review", rules.SCHEDULED: "scheduled", rules.DEAD_LETTERS: "dead letters", "results": "results"}
+#: These are shown only if there are any.
+ALSO_ADDED = {rules.SET_ASIDE: "set aside", "chords": "keys of groups and chords", "schedules": "RedBeat entries"}
 SKIPPED = {
     rules.PRESENT: "already in the broker",
     rules.FINISHED: "finished since the backup",
     rules.REVOKED: "revoked",
+    rules.REPLAYED: "replayed since the backup",
     rules.PURGED: "purged (--dead-letters restores them)",
     "unreadable": "unreadable",
 }
-
-
-class History:
-    """The operations since a backup, from the audit logs in the results of `_data_identity`."""
-
-    def __init__(self, answers: Mapping[str, Facts], taken: float) -> None:
-        since = datetime.fromtimestamp(taken, UTC).strftime("%Y-%m-%dT%H:%M:%S")
-        logs = {host: answer.get("runs", ()) for host, answer in answers.items()}
-        self._surviving = {host for host, runs in logs.items() if any(run["started"] < since for run in runs)}
-        self._runs = [run for runs in logs.values() for run in runs if run["started"] >= since]
-
-    def is_complete(self, hosts: Sequence[str]) -> bool:
-        """Return whether the log of each of these hosts reaches back to the backup."""
-        return self._surviving.issuperset(hosts)
-
-    def _runs_of(self, operation: str, application: str) -> list[Facts]:
-        return [run for run in self._runs if run["operation"] == operation and run["details"].startswith(f"{application}: ")]
-
-    def targets(self, operation: str, application: str) -> list[str]:
-        """Return the task IDs of `revoke`, or the queues of `resume`."""
-        return [words[0] for words in map(_arguments, self._runs_of(operation, application)) if words]
-
-    def purged(self, application: str) -> list[str]:
-        """Return the IDs of the purged dead letters."""
-        ids = []
-        for run in self._runs_of("dead-letters purge", application):
-            words = _arguments(run)
-            if words == ["--all"]:
-                return [rules.ALL]
-            # The release of an earlier version does not report the IDs.
-            ids += run.get("purged", [] if "--all" in words else words)
-        return ids
-
-
-def _arguments(run: Facts) -> list[str]:
-    """Return the arguments of an on-call operation, as on_call.py records them. A failed or skipped run has none."""
-    if run["outcome"] in ("failed", "skipped"):
-        return []
-    # The host appends the affected tasks when the command has ended.
-    subject = run["details"].partition(f". {TASKS_LINE}")[0].partition(": ")[2]
-    return [word for word in subject.split() if word != "--yes"]
 
 
 def _refusals(manifest: Facts, on_rabbitmq: Sequence[str], chosen: str) -> dict[str, str]:
@@ -80,7 +44,7 @@ def _refusals(manifest: Facts, on_rabbitmq: Sequence[str], chosen: str) -> dict[
             refusals[name] = (
                 f"{name} now uses RabbitMQ, and its tasks in this backup can only be restored into Redis. Nothing was changed.\n"
                 f"1. Set `celery_broker: redis` for {name}, with a host in the group redis, and run `{command('move-broker')}`.\n"
-                f"2. Repeat the restore. Replay or delete all tasks that `{command('backlog list')}` shows.\n"
+                f"2. Repeat the restore. Replay or delete any tasks that `{command('backlog list')}` shows.\n"
                 f"3. Set `celery_broker: rabbitmq`, and run `{command('move-broker')}` again."
             )
     return refusals
@@ -128,17 +92,16 @@ def plan(
         `rabbitmq`: the host that lists the waiting tasks.
         `jobs` and `files`: the arguments of `_restore_application`, and the files to copy, by host.
         `pauses`: the queues that are paused again, by application.
-        `without_history`: the applications whose history does not reach back to the backup.
+        `without_history`: the applications that have lost all worker hosts since the backup, and so their later revokes.
         `omitted`: the parts that have no place in this deployment.
     """
     manifest, files, chosen = decrypted["manifest"], decrypted["files"], options["application"] or ""
-    history = History(answers, manifest.get("time") or backup_time(file))
+    taken = manifest.get("time") or backup_time(file)
+    history = History(answers, taken)
     beats, workers = groups.get("celery_beat", ()), groups.get("celery_worker", ())
     hosts = application_hosts(applications, beats, workers, answers)
     is_intact = {broker: id_ in live_ids(answers, broker) for broker, id_ in manifest.get("data", {}).items()}
     only_letters = bool(options["dead_letters"])
-    revoked = {name: history.targets("revoke", name) for name in hosts}
-    purged = {name: [] if only_letters else history.purged(name) for name in hosts}
     result: dict[str, Any] = {"redis": "", "rabbitmq": "", "jobs": {}, "files": {}, "pauses": {}, "without_history": []}
     result["omitted"] = [] if chosen else [name for name in files if name != REDIS_FILE and name.removesuffix(".jsonl") not in hosts]
     refusals = _refusals(manifest, on_rabbitmq, chosen)
@@ -146,14 +109,16 @@ def plan(
         result["redis"] = _master(roles)
         result["files"][result["redis"]] = [REDIS_FILE]
         result["selection"] = {"application": chosen, "only_dead_letters": only_letters, "reschedule": not is_intact.get("redis")}
-        result["selection"] |= {"revoked": revoked, "purged": purged, "refusals": refusals}
+        result["selection"]["refusals"] = refusals
+        for effect in (*REMOVALS, "resumed"):
+            result["selection"][effect] = {name: history.targets(effect, name) for name in hosts}
     elif REDIS_FILE in files:
         if errors := [error for name, error in refusals.items() if _may_have_tasks(manifest, name)]:
             raise RefusedError("\n".join(errors))
         result["omitted"].append(REDIS_FILE)
     for application in (one for one in applications if chosen in ("", one["name"])):
         name = application["name"]
-        if not history.is_complete([host for host in workers if host in application["hosts"]]):
+        if not history.has_survivor([host for host in workers if host in application["hosts"]]):
             result["without_history"].append(name)
         saved, part = manifest.get("applications", {}).get(name), f"{name}.jsonl"
         if not hosts[name]:
@@ -165,13 +130,13 @@ def plan(
             jobs[first] = {"application": name}
         if saved and not only_letters and not is_intact.get(saved["broker"]):
             jobs |= {host: {"application": name, "runs": saved["runs"]} for host in hosts[name] if host in beats}
-            if name not in result["without_history"]:
-                ended = set(history.targets("resume", name)) | (saved["pauses"].keys() - set(application["queues"]))
-                jobs[first]["pauses"] = {queue: pause for queue, pause in saved["pauses"].items() if queue not in ended}
-                result["pauses"][name] = list(jobs[first]["pauses"])
+            pauses = history.pauses(name, saved["pauses"])
+            jobs[first]["pauses"] = {queue: pause for queue, pause in pauses.items() if queue in application["queues"]}
+            result["pauses"][name] = list(jobs[first]["pauses"])
         if part in files:
-            request = {"only_dead_letters": only_letters, "reschedule": not is_intact.get("rabbitmq")}
-            jobs.setdefault(first, {"application": name})["request"] = request | {"revoked": revoked[name], "purged": purged[name]}
+            situation = {"taken": taken, "is_lost": not is_intact.get("rabbitmq"), "only_dead_letters": only_letters}
+            situation |= {effect: history.targets(effect, name) for effect in REMOVALS}
+            jobs.setdefault(first, {"application": name})["request"] = {"situation": situation}
             result["files"].setdefault(first, []).append(part)
             result["rabbitmq"] = rabbitmq_host(answers)
             if groups.get("rabbitmq") and not result["rabbitmq"]:
@@ -191,24 +156,54 @@ def _age_lines(file: str, taken: float, now: float) -> list[str]:
 
 def _outcome_lines(results: Sequence[Facts], check: bool) -> Iterator[str]:
     added, omitted = _totals(results, "added"), _totals(results, "omitted")
-    numbers = ", ".join(f"{added[kind]} {title}" for kind, title in (ADDED | {"other": "other keys"}).items())
-    if not added:
+    added[rules.DEAD_LETTERS] += added[rules.DOUBTFUL]
+    titles = ADDED | {kind: title for kind, title in ALSO_ADDED.items() if added[kind]}
+    numbers = ", ".join(f"{added[kind]} {title}" for kind, title in titles.items())
+    if not added.total():
         yield "Nothing was restored: the backup has nothing to add."
+    elif check:
+        yield f"Check mode: nothing was changed. A restore would add {numbers}."
     else:
-        yield f"Check mode: nothing was changed. A restore would add {numbers}." if check else f"Restored {numbers}."
+        yield f"Restored {numbers}."
     if omitted:
         yield f"Skipped tasks and dead letters: {', '.join(f'{count} {SKIPPED[reason]}' for reason, count in omitted.items())}."
-    if added[rules.SET_ASIDE]:
-        yield f"The set-aside tasks may have run since the backup. Review them with `{command('backlog list')}`, and replay or delete them."
 
 
-def _pause_lines(paused: Mapping[str, Sequence[str]], restored: Mapping[str, Sequence[str]]) -> Iterator[str]:
-    for name, queues in paused.items():
-        for queue in sorted(queues):
-            if queue in restored.get(name, ()):
-                yield f"The pause of the queue {queue} of {name} is restored."
-            else:
-                yield f"The queue {queue} of {name} was paused at the backup. That pause is not restored, because it may have been lifted."
+def _redis_lines(loaded: Facts) -> Iterator[str]:
+    if overdue := loaded.get("overdue"):
+        yield f"{len(overdue)} RedBeat entries were due since the backup, and wait for their next time: {', '.join(overdue[:MOST_SHOWN])}."
+    if (unknown := loaded.get("unknown")) and unknown["count"]:
+        examples = ", ".join(unknown["examples"])
+        yield (
+            f"WARNING: {unknown['count']} keys of unknown meaning were not restored, such as {examples}. "
+            "docs/runbooks/SaveAndRestore.md shows how to open the backup by hand."
+        )
+
+
+def _pause_lines(*sources: Mapping[str, Sequence[str]]) -> Iterator[str]:
+    for name, queue in sorted({(name, queue) for pauses in sources for name, queues in pauses.items() for queue in queues}):
+        yield f"The queue {queue} of {name} is paused again."
+
+
+def _release_lines(manifest: Facts, jobs: Facts, restored: Mapping[str, Facts]) -> Iterator[str]:
+    for host, job in jobs.items():
+        name, result = job["application"], restored.get(host, {})
+        commit = manifest.get("applications", {}).get(name, {}).get("commit")
+        if commit and result.get("commit", commit) != commit:
+            yield f"WARNING: {name} now runs the commit {result['commit'] or '(unknown)'}, not {commit}."
+        if result.get("is_outdated"):
+            yield f"WARNING: An earlier version built the release of {name}, which cannot list restored tasks. Run `{command('deploy')}`."
+
+
+def _review_lines(added: Counter[str]) -> Iterator[str]:
+    if added[rules.DOUBTFUL]:
+        yield "The backup's dead letters may have been replayed since, so `replay --all` skips them unless --reason selects them."
+    if added[rules.RESTORED]:
+        yield "The tasks to review may have run since the backup, so they wait as dead letters with the reason `restored`."
+        yield f"  List them:       {command('dead-letters list --reason restored')}"
+        yield f"  Run some:        {command('dead-letters replay ID')}"
+        yield f"  Delete some:     {command('dead-letters purge ID')}"
+        yield f"  Run all of them: {command('dead-letters replay --all --reason restored')}"
 
 
 def report(
@@ -249,23 +244,24 @@ def report(
     lines = [*_age_lines(file, taken, now), *manifest_lines(contents)]
     if not errors and not any(count for counts in contents["saved"].values() for kind, count in counts.items() if kind != "results"):
         earlier = [f"  {other}" for other in others if backup_time(other) < backup_time(file)][:MOST_SHOWN]
-        lines += ["WARNING: This backup contains no tasks and no dead letters.", *(["--file selects an earlier backup:"] * bool(earlier))]
-        lines += earlier
-    lines += _outcome_lines(done, check) if done or not errors else ()
-    if planned["without_history"] and _totals(done, "added")[rules.SCHEDULED]:
+        lines.append("WARNING: This backup contains no tasks and no dead letters.")
+        if earlier:
+            lines += ["--file selects an earlier backup:", *earlier]
+    if done or not errors:
+        lines += _outcome_lines(done, check)
+    added = _totals(done, "added")
+    if planned["without_history"] and added[rules.SCHEDULED]:
         lines.append(
-            f"WARNING: The history of {', '.join(planned['without_history'])} does not reach back to the backup. "
-            f"If you revoked a countdown since, run `{command('revoke ID')}` again, or it will run."
+            f"WARNING: No worker host of {', '.join(planned['without_history'])} has survived, so the restore cannot know "
+            f"what was revoked since the backup. Run `{command('revoke ID')}` for such a countdown, or it will run."
         )
-    paused, commits = dict(redis.get("pauses", {})), {}
-    for host, job in planned["jobs"].items():
-        name = job["application"]
-        saved = manifest.get("applications", {}).get(name, {})
-        paused[name] = [] if options["dead_letters"] else list(saved.get("pauses") or paused.get(name, ()))
-        if saved.get("commit") and restored.get(host, {}).get("commit", saved["commit"]) != saved["commit"]:
-            commits[name] = f"WARNING: {name} now runs the commit {restored[host]['commit'] or '(unknown)'}, not {saved['commit']}."
-    lines += [*_pause_lines(paused, {} if errors else planned["pauses"]), *commits.values()]
+    lines += _redis_lines(redis)
+    if not errors and not check:
+        lines += _pause_lines(redis.get("pauses", {}), planned["pauses"])
+    lines += dict.fromkeys(_release_lines(manifest, planned["jobs"], restored))
     lines += [f"WARNING: The part {name} was not restored, because the inventory has no hosts for it." for name in planned["omitted"]]
+    if not check:
+        lines += _review_lines(added)
     is_selective = options["dead_letters"] or (options["application"] and len(applications) > 1)
     ids = manifest.get("data") or {"redis": ""}
     return {"text": "\n".join(lines), "error": "\n".join(errors), "restored": {} if errors or is_selective else dict(ids)}

@@ -53,6 +53,7 @@ def command(fleet: Fleet, host: Host, plan: Mapping[str, Any], *program: str) ->
     if audit and program:
         audit["unknown_error"] = OUTCOME_UNKNOWN
         audit["may_lack_letters"] = len(plan["candidates"]) > 1
+        audit["application"], audit["effect"] = host.application, plan.get("effect")
     arguments = {"argv": in_application(host, *program, *plan["arguments"]), "audit": audit}
     arguments |= {"input": plan["input"]} if "input" in plan else {}
     return Call("run", arguments, reads="" if plan["changes"] else host.application)

@@ -70,6 +70,16 @@
     - name: Restore tasks after a migration of the hosts' layout
       ansible.builtin.import_tasks: requeue_legacy.yml
 
+    # The rabbitmq role keeps the queue, and reports it, while it has tasks.
+    - name: Restore the tasks that version 0.10.0 set aside in RabbitMQ as dead letters
+      celery_platform.stack._move_tasks:
+        application: "{{ celery_app_name }}"
+        source: unleased
+      when:
+        - celery_broker == 'rabbitmq' and inventory_hostname == __celery_app.first_host
+        - groups['rabbitmq'] | default([]) | map('extract', hostvars) | map(attribute='__rabbitmq_compared.left', default=[])
+          | flatten | select('search', 'set-aside:tasks') | length > 0
+
     - name: Create a note that this play has deployed the host
       ansible.builtin.set_fact:
         __celery_app_deployed_by: "{{ [ansible_play_name] + __celery_app.service_roles }}"

@@ -11,12 +11,11 @@ from support.sites import Site, cli
 
 __all__ = ["shop"]
 
-#: Adds dead letters and set-aside tasks, and on Redis also queued and scheduled tasks. Arguments: the range of numbers, and the size.
+#: Adds dead letters, and on Redis also set-aside, queued and scheduled tasks. Arguments: the range of numbers, and the size.
 FILL = """
 import json, sys, time
 from celery_platform._dead_letters.model import DeadLetter, Original
 from celery_platform._dead_letters.rabbitmq_store import windowed
-from celery_platform._operations.backlog import adding
 from celery_platform.cli.console import open_deployment, read_settings
 
 start, stop, size = map(int, sys.argv[1:])
@@ -24,18 +23,18 @@ route = dict.fromkeys(("queue", "exchange", "routing_key"), "default")
 content = {"body": json.dumps([["x" * size], {}, {}]).encode(), "content_type": "application/json", "content_encoding": "utf-8"}
 
 def add(number):
-    def task(kind):
-        return Original(headers={"id": f"{kind}-{number}", "task": "echo"}, properties={}, **route, **content)
+    def task(kind, name="echo"):
+        return Original(headers={"id": f"{kind}-{number}", "task": name}, properties={}, **route, **content)
 
     error = {"reason": "failed", "exception": "ValueError", "message": "x" * size, "traceback": None, "hostname": ""}
     times = {"runs": 1, "retries": 0, "received": time.time(), "failed": time.time()}
     store.add(DeadLetter(id=f"letter-{number}", task="echo", original=task("letter"), **error, **times))
-    set_aside(task("aside"))
     if read_settings().uses_redis_broker:
         store.send(task("queued"))
+        store.send(task("aside", "flood"))
         store.send(task("later"), delay=100_000)
 
-with open_deployment() as (app, store), adding(store, read_settings()) as set_aside:
+with open_deployment() as (app, store):
     list(windowed(store, range(start, stop), add))
 """
 #: Runs each command in a process of its own. Prints the peak of Python's allocations, and the most that Redis sent for one request.
@@ -62,7 +61,7 @@ for command in sys.argv[1:]:
     if os.fork():
         assert os.wait()[1] == 0, command
         continue
-    sys.stdout, sys.stdin = open("output", "w"), open("backup" if command == "recovery restore" else os.devnull)
+    sys.stdout, sys.stdin = open("output", "w"), open("backup" if command == "recovery load" else os.devnull)
     tracemalloc.start()
     assert not main(command.split(), standalone_mode=False)
     print(json.dumps([command, tracemalloc.get_traced_memory()[1], max(replies)]), file=sys.__stdout__, flush=True)
@@ -70,16 +69,18 @@ for command in sys.argv[1:]:
 """
 COMMANDS = [
     *("dead-letters list", "dead-letters list --json --arguments", "dead-letters groups --json", "dead-letters show letter-0"),
-    *("backlog count", "backlog totals", "backlog list", "backlog delete echo --dry-run", "recovery save", "recovery restore"),
+    *("backlog count", "backlog totals", "backlog list", "recovery save", "recovery load"),
 ]
-ON_REDIS = ["scheduled list --json", "scheduled show later-0", "task later-0", "revoke --dry-run later-0"]
+ON_REDIS = ["backlog delete flood --dry-run", "scheduled list --json", "scheduled show later-0", "task later-0", "revoke --dry-run later-0"]
 #: These wait for the replies of workers, of which there are none.
 WAITING = ["check --waiting", "task letter-0"]
 
 
 def fill(site: Site, start: int, stop: int, size: int) -> None:
     site.run("python", "-c", FILL, str(start), str(stop), str(size))
-    (site.folder / "backup").write_text("{}" + cli(site, "recovery", "save").stdout)
+    if site.environment["CELERY_PLATFORM_BROKER_URL"].startswith("redis"):
+        cli(site, "backlog", "set-aside", "flood", "--yes")
+    (site.folder / "backup").write_text('{"situation": {}, "present": []}' + cli(site, "recovery", "save").stdout)
 
 
 def measure(site: Site, commands: list[str]) -> dict[tuple[str, str], int]:

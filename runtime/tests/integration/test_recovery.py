@@ -1,4 +1,4 @@
-"""A backup of RabbitMQ, restored into either broker, with the modules' own code and the application's restricted user."""
+"""Backups of both brokers and their restores, with the modules' own code and the application's restricted user."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.backups impo
 from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.cli import Rabbit
 from kombu import Connection
 
-from celery_platform._core.layout import SET_ASIDE_QUEUE
+from celery_platform._core.layout import OLD_SET_ASIDE_QUEUE
+from celery_platform._legacy.set_aside import ORIGIN_HEADER
 from support.shop import SHOP
 from support.sites import Site, cli, wait_for
 
@@ -26,7 +27,8 @@ from celery_platform.worker import app
 for id in ("later", "revoked", "cancelled"):
     app.send_task("echo", (id,), task_id=id, countdown=100_000)
 app.send_task("works", task_id="soon", countdown=100_000, headers={"eta": "2020-01-01T00:00:00+00:00"})
-app.send_task("works", task_id="paused", priority=5)
+app.send_task("works", task_id="waiting", priority=5)
+app.send_task("works", task_id="waiting", priority=5)
 app.control.revoke("revoked")
 """
 
@@ -45,10 +47,15 @@ def rabbit(rabbitmq_node: tuple[str, Callable[..., str]], monkeypatch: pytest.Mo
     return Rabbit(SimpleNamespace(run_command=run_command), control("eval", "node().").strip("'"))
 
 
-def restore(site: Site, lines: str, **request: Any) -> tuple[dict[str, int], dict[str, int]]:
-    output = cli(site, "recovery", "restore", input=f"{json.dumps(request)}\n{lines}").stdout
+def restore(site: Site, lines: str, *options: str, present: Any = (), **situation: Any) -> tuple[dict[str, int], dict[str, int]]:
+    request = json.dumps({"situation": situation, "present": present})
+    output = cli(site, "recovery", "load", *options, input=f"{request}\n{lines}").stdout
     answer = json.loads(output.splitlines()[-1])["celery-platform"]
     return answer["added"], answer["omitted"]
+
+
+def letters(site: Site, *options: str) -> list[dict[str, Any]]:
+    return json.loads(cli(site, "dead-letters", "list", "--json", *options).stdout)
 
 
 @pytest.mark.promise("RabbitMQ loses its data")
@@ -62,11 +69,10 @@ def test_backup_of_rabbitmq_is_restored_without_running_a_task(
         site.run("celery", "--app=celery_platform.worker:app", "call", "fails", "--args=[1]")
         wait_for("the dead letter", lambda: json.loads(cli(site, "dead-letters", "list", "--json").stdout))
     (queue,) = (row["name"] for row in json.loads(cli(site, "backlog", "totals", "--json").stdout)["queues"])
-    cli(site, "pause", queue)
     site.run("python", "-c", SEND)
-    tasks = list(rabbitmq_tasks.read(rabbit, vhost, [queue], Counter()))
-    assert Counter(task.kind for task in tasks) == {"scheduled": 4, "queued": 1}
-    letters = cli(site, "dead-letters", "list", "--json").stdout
+    tasks = list(rabbitmq_tasks.read(rabbit, vhost, [queue], []))
+    assert Counter(task.kind for task in tasks) == {"scheduled": 4, "queued": 2}
+    (failure,) = letters(site)
     lines = cli(site, "recovery", "save").stdout.lstrip() + "".join(task.line for task in tasks)
 
     purge = f'[rabbit_amqqueue:purge(Queue) || Queue <- rabbit_amqqueue:list(<<"{vhost}">>)].'
@@ -74,43 +80,91 @@ def test_backup_of_rabbitmq_is_restored_without_running_a_task(
     if target == "redis":
         site.secret(broker_password="")
         site.set(broker_url=f"{redis_url}/0")
-    assert restore(site, lines, purged=["*"], only_dead_letters=True, dry_run=True) == ({}, {"purged": 1})
-    assert restore(site, lines, revoked=["cancelled"]) == ({"dead_letters": 1, "scheduled": 1, "set_aside": 2}, {"revoked": 2})
+    assert restore(site, lines, "--dry-run", replayed=[failure["id"]], only_dead_letters=True) == ({}, {"replayed": 1})
+    assert restore(site, lines, revoked=["cancelled"]) == ({"doubtful": 1, "scheduled": 1, "restored": 3}, {"revoked": 2})
 
-    assert cli(site, "dead-letters", "list", "--json").stdout == letters
-    waiting = [task.id for task in rabbitmq_tasks.read(rabbit, vhost, [queue], Counter(), only_ids=True)]
-    assert sorted(waiting) == (["later", "paused", "soon"] if target == "rabbitmq" else [])
+    assert letters(site, "--reason=failed") == [failure | {"may_have_run": True}]
+    assert [letter["id"].partition("~")[0] for letter in letters(site, "--reason=restored")] == ["soon", "waiting", "waiting"]
+    waiting = [task.id for task in rabbitmq_tasks.read(rabbit, vhost, [queue], [], only_ids=True)]
+    assert waiting == (["later"] if target == "rabbitmq" else [])
     assert restore(site, lines, revoked=["cancelled"], present=waiting)[0] == {}
-    (row,) = json.loads(cli(site, "backlog", "list", "--json").stdout)["set_aside"]
-    assert (row["task"], row["queue"], row["count"]) == ("works", queue, 2)
-    assert json.loads(cli(site, "backlog", "totals", "--json").stdout)["set_aside"] == 2
-    assert json.loads(cli(site, "backlog", "delete", "works", "--dry-run", "--json").stdout)["count"] == 2
+    assert json.loads(cli(site, "backlog", "totals", "--json").stdout)["dead_letters"] == 4
+    assert "Skipped 3 tasks from a backup" in cli(site, "dead-letters", "replay", "--all", "--yes").stdout
+    assert len(letters(site)) == 4
     with site.worker():
         assert ran.read_text().split() == ["fails"]
-        cli(site, "backlog", "replay", "works", "--yes")
-        wait_for("the replayed tasks", lambda: ran.read_text().split() == ["fails", "works", "works"])
-    assert json.loads(cli(site, "backlog", "list", "--json").stdout)["set_aside"] == []
+        cli(site, "dead-letters", "replay", "--all", "--reason=restored", "--yes")
+        wait_for("the replayed tasks", lambda: ran.read_text().split() == ["fails", "works", "works", "works"])
+    assert letters(site, "--reason=restored") == []
+
+
+def declare(channel: Any, name: str, **arguments: Any) -> None:
+    channel.queue_declare(name, durable=True, auto_delete=False, arguments={"x-queue-type": "quorum", "x-delivery-limit": 9, **arguments})
 
 
 def test_backup_reads_a_long_queue_in_order_and_delivers_nothing(rabbitmq: tuple[str, Callable[..., str]], rabbit: Rabbit) -> None:
     url, ids = rabbitmq[0], [*map(str, range(1100))]
     with Connection(url, password="guest") as connection:
+        prefetching = connection.channel()
+        declare(prefetching, "mail")
+        for id in ids:
+            prefetching.basic_publish(amqp.Message("{}", application_headers={"id": id}), routing_key="mail")
+        wait_for("a delivery", lambda: prefetching.basic_get("mail"))
+        # A returned message waits in another part of the queue's state.
         with connection.channel() as channel:
-            channel.queue_declare(
-                SET_ASIDE_QUEUE, durable=True, auto_delete=False, arguments={"x-queue-type": "quorum", "x-delivery-limit": 9}
-            )
-            for id in ids:
-                channel.basic_publish(amqp.Message("{}", application_headers={"id": id}), routing_key=SET_ASIDE_QUEUE)
-            # A returned message waits in another part of the queue's state.
-            wait_for("a delivery", lambda: channel.basic_get(SET_ASIDE_QUEUE))
+            wait_for("a delivery", lambda: channel.basic_get("mail"))
         channel = connection.default_channel
-        wait_for("the messages", lambda: channel.queue_declare(SET_ASIDE_QUEUE, passive=True).message_count == len(ids))
+        wait_for("the messages", lambda: channel.queue_declare("mail", passive=True).message_count == len(ids) - 1)
 
-        assert [task.id for task in rabbitmq_tasks.read(rabbit, url.rpartition("/")[2], [], Counter())] == ids
+        assert [task.id for task in rabbitmq_tasks.read(rabbit, url.rpartition("/")[2], ["mail"], [])] == ids
 
-        returned, untouched = (channel.basic_get(SET_ASIDE_QUEUE) for _ in range(2))
-    assert (returned.headers["id"], returned.headers["x-delivery-count"]) == ("0", 1)
-    assert (untouched.headers["id"], untouched.delivery_info["redelivered"]) == ("1", False)
+        returned, untouched = (channel.basic_get("mail") for _ in range(2))
+    assert (returned.headers["id"], returned.headers["x-delivery-count"]) == ("1", 1)
+    assert (untouched.headers["id"], untouched.delivery_info["redelivered"]) == ("2", False)
+
+
+def test_backup_has_countdowns_in_transit_and_unlisted_queues(rabbitmq: tuple[str, Callable[..., str]], rabbit: Rabbit) -> None:
+    url, forwarding = rabbitmq[0], {"x-dead-letter-exchange": "missing", "x-dead-letter-strategy": "at-least-once"}
+    with Connection(url, password="guest") as connection:
+        channel = connection.default_channel
+        declare(channel, "celery_delayed_3", **forwarding, **{"x-overflow": "reject-publish"})
+        declare(channel, "removed")
+        declare(channel, "foreign")
+        channel.exchange_declare("tasks:removed", "direct")
+        for name in ("celery_delayed_3", "removed", "foreign"):
+            channel.basic_publish_confirm(amqp.Message("{}", application_headers={"id": name}), routing_key=name)
+        channel.basic_reject(wait_for("a delivery", lambda: channel.basic_get("celery_delayed_3")).delivery_tag, requeue=False)
+
+        assert [task.id for task in rabbitmq_tasks.read(rabbit, url.rpartition("/")[2], [], [])] == ["celery_delayed_3", "removed"]
+
+
+@pytest.mark.slow
+def test_backup_waits_for_a_queue_that_answers_late(rabbitmq: tuple[str, Callable[..., str]], rabbit: Rabbit) -> None:
+    url, vhost = rabbitmq[0], rabbitmq[0].rpartition("/")[2]
+    with Connection(url, password="guest") as connection:
+        declare(connection.default_channel, "mail")
+        connection.default_channel.basic_publish_confirm(amqp.Message("{}", application_headers={"id": "one"}), routing_key="mail")
+    suspend = f"""
+        {{ok, Queue}} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"{vhost}">>, queue, <<"mail">>)),
+        spawn(fun() -> erlang:suspend_process(whereis(element(1, amqqueue:get_pid(Queue)))), timer:sleep(10000) end), ok."""
+    rabbit("eval", suspend)
+
+    assert [task.id for task in rabbitmq_tasks.read(rabbit, vhost, ["mail"], [])] == ["one"]
+
+
+def test_set_aside_tasks_of_0_10_0_become_dead_letters(
+    site: Site, restricted_rabbitmq: str, rabbitmq: tuple[str, Callable[..., str]]
+) -> None:
+    site.write(SHOP)
+    with Connection(rabbitmq[0], password="guest") as connection:
+        declare(connection.default_channel, OLD_SET_ASIDE_QUEUE)
+        for id in "bca":
+            message = amqp.Message("{}", application_headers={"id": id, "task": "works", ORIGIN_HEADER: "mail 1700000000"})
+            connection.default_channel.basic_publish_confirm(message, routing_key=OLD_SET_ASIDE_QUEUE)
+
+    assert cli(site, "requeue-legacy").stdout == "3 tasks are now dead letters\n"
+    assert cli(site, "requeue-legacy").stdout == "0 tasks are now dead letters\n"
+    assert [(letter["id"], letter["queue"], letter["reason"]) for letter in letters(site)] == [(id, "mail", "restored") for id in "bca"]
 
 
 @pytest.mark.slow

@@ -376,8 +376,7 @@ def check_restore(case, site, stored, backup):
     assert site.client("results", [*stored.results, *stored.queued, *stored.countdowns]) == {}
     # A backup that names no deployment must be selected explicitly.
     site.make("restore", *([] if case.has_deployment_id else [f"FILE={backup}"]))
-    for row in json.loads(site.ssh("celery-exec celery-platform backlog list --json"))["set_aside"]:
-        site.ssh(f"celery-exec celery-platform backlog replay {row['task']} --yes")
+    site.ssh("celery-exec celery-platform dead-letters replay --all --reason restored --yes")
     site.ssh("systemctl start celery-orders-beat 'celery-orders-worker@*' --all")
 
     assert site.client("results", list(stored.results)) == stored.results

@@ -24,7 +24,7 @@ def obsolete_objects(
     """
     routes = _task_routes(vhost, wanted, found)
     queues = _unwanted_queues(vhost, wanted, found)
-    routed_queues = {(vhost, key[4]) for key in routes if key[3] == "queue"}
+    routed_queues = {(vhost, key[4]) for key in routes if key[3] == "queue"} | {(vhost, layout.OLD_SET_ASIDE_QUEUE)}
     queues = (queues & routed_queues) | cluster.declared_by(applications, "queues", queues - routed_queues)
     exchanges = _durable(vhost, found, "exchanges") - keys_of(wanted, "exchanges")
     routed_exchanges = {key[:2] for key in routes}
@@ -123,10 +123,10 @@ def _queues_in_use(vhost: str, wanted: Document, queues: set[Key], cluster: Clus
     in_use = {}
     for key in sorted(queues & states.keys()):
         state = states[key]
-        is_temporary = re.match(wanted["temporary"], key[1])
+        is_task_queue = not re.match(wanted["temporary"], key[1]) and key[1] != layout.OLD_SET_ASIDE_QUEUE
         may_have_tasks = key in filled or state["state"] != "running"
         expects_tasks = state["consumers"] or has_delayed_tasks or key in with_held_tasks
-        if may_have_tasks or (expects_tasks and not is_temporary):
+        if may_have_tasks or (expects_tasks and is_task_queue):
             in_use[key] = state
     return in_use
 

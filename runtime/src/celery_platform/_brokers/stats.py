@@ -90,7 +90,8 @@ class RedisPoller:
             pipe.hlen(self.prefix + RedisChannel.unacked_key)
             pipe.zrange(self.prefix + RedisChannel.unacked_index_key, 0, 0, withscores=True)
             pipe.hlen(self.prefix + DEAD_LETTERS)
-            *lengths, unacknowledged, first, dead = pipe.execute()
+            pipe.hlen(self.prefix + layout.RESTORED_LETTERS)
+            *lengths, unacknowledged, first, dead, restored = pipe.execute()
         lists, queues = len(self.lists), len(self.names)
         scheduled, due, times, counts = (lengths[lists + part * queues :][:queues] for part in range(4))
         holding = dict(zip(self.names, counts, strict=True))
@@ -102,7 +103,7 @@ class RedisPoller:
             lengths={(queue, str(step)): length for (queue, step), length in waiting.items() if length or step in DEFAULT_STEPS},
             unacknowledged=unacknowledged,
             first_lease=first[0][1] + self.visibility_timeout if first else None,
-            dead_letters=dead,
+            dead_letters=dead + restored,
             scheduled={name: max(0, total - count) for name, total, count in zip(self.names, scheduled, due, strict=True)},
             next_scheduled={name: soonest[0][1] for name, soonest in zip(self.names, times, strict=True) if soonest},
             due=dict(zip(self.names, due, strict=True)),
@@ -162,11 +163,12 @@ class RabbitMQPoller:
                 else:
                     stats.lengths[name, ""], stats.consumers[name] = messages, consumers
             self._add_held(channel, stats)
-            # Not every broker has this queue.
-            with suppress(*self.connection.channel_errors):
-                _, messages, consumers = declare_passively(channel, layout.LETTERS_IN_TRANSIT)
-                stats.dead_letters += messages
-                stats.letters_in_use |= bool(consumers)
+            for name in (layout.RESTORED_LETTERS, layout.LETTERS_IN_TRANSIT):
+                # Not every broker has these queues.
+                with suppress(*self.connection.channel_errors):
+                    _, messages, consumers = declare_passively(channel, name)
+                    stats.dead_letters += messages
+                    stats.letters_in_use |= bool(consumers)
         return stats
 
     def _add_held(self, channel: Any, stats: BrokerStats) -> None:

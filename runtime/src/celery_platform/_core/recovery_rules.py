@@ -1,4 +1,4 @@
-"""What a restore does with a saved task, and the lines in which a backup stores the data of RabbitMQ.
+"""What a restore does with a saved task or dead letter on either broker, and the lines in which a backup stores the data of RabbitMQ.
 
 The Ansible modules use this file through a link in plugins/module_utils/formats, so it imports only the standard library.
 
@@ -11,17 +11,127 @@ Each line is a JSON object whose first key, `saved`, has its kind. Every later r
 
 from __future__ import annotations
 
+import hashlib
 import json
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
 
 LINE_START = '{"saved": '
+#: The kinds of saved items. SCHEDULED, SET_ASIDE and DEAD_LETTERS are also the decisions to return an item to such a place.
 SCHEDULED, QUEUED, SET_ASIDE, DEAD_LETTERS, REVOKE = "scheduled", "queued", "set_aside", "dead_letters", "revoke"
-#: The reasons for which a restore skips a task or a dead letter.
-PRESENT, FINISHED, REVOKED, PURGED = "present", "finished", "revoked", "purged"
-#: Among the IDs of purged dead letters, it stands for all of them.
-ALL = "*"
+#: The decision for a task that may have run since the backup, and the reason of the dead letter that it becomes.
+RESTORED = "restored"
+#: The decision for a dead letter that may have been replayed since the backup. Its message gets DOUBTFUL_HEADER.
+DOUBTFUL = "doubtful"
+#: The decisions to skip an item.
+PRESENT, FINISHED, REVOKED, REPLAYED, PURGED = "present", "finished", "revoked", "replayed", "purged"
+SKIPPED = (PRESENT, FINISHED, REVOKED, REPLAYED, PURGED)
+
+#: The mark is a header, because earlier releases cannot read a dead letter with an unknown field.
+DOUBTFUL_HEADER = "celery_platform_restored"
+#: The exception and the error message of a dead letter with the reason RESTORED.
+RESTORED_EXCEPTION, RESTORED_MESSAGE = "Restored", "The task was in a backup, and may have run since"
+#: Seconds between the failure times of consecutive restored tasks. Dead letters are listed and replayed in the order of these times.
+ORDER_STEP = 1e-6
+FINAL_STATES = ("SUCCESS", "FAILURE", "REVOKED")
+
+
+@dataclass(frozen=True)
+class Situation:
+    """What the controller knows about an application and its broker since the backup."""
+
+    #: The Unix time of the backup.
+    taken: float = 0
+    #: Whether the broker has lost its data. Otherwise, a missing item has run or was removed.
+    is_lost: bool = True
+    #: Whether the operator wants only dead letters, including the purged ones.
+    only_dead_letters: bool = False
+    #: The IDs in the history of operations since the backup.
+    revoked: Collection[str] = ()
+    replayed: Collection[str] = ()
+    purged: Collection[str] = ()
+
+    def __post_init__(self) -> None:
+        # They arrive as JSON lists, and are searched for every item.
+        for name in ("revoked", "replayed", "purged"):
+            object.__setattr__(self, name, frozenset(getattr(self, name)))
+
+
+@dataclass(frozen=True)
+class Saved:
+    """What is known about a task or a dead letter of a backup."""
+
+    #: QUEUED, which includes held and unacknowledged tasks, SCHEDULED, SET_ASIDE or DEAD_LETTERS.
+    kind: str
+    #: The IDs by which a command may have named it: the task's ID, and a dead letter's key.
+    ids: Collection[str] = ()
+    #: Whether the broker has it now, in any place.
+    is_present: bool = False
+    #: Whether a revoke in the backup, the broker or the history stops it.
+    is_revoked: bool = False
+    #: Whether it is a countdown that is not yet due.
+    is_future: bool = False
+    #: Whether the place from which it was saved still exists.
+    has_place: bool = True
+    #: The state of a result that is newer than the backup; empty if there is none, or if it cannot be read.
+    state: str = ""
+
+
+def decide(saved: Saved, situation: Situation) -> str:
+    """Return where a saved item goes, or one of SKIPPED. Only a task that cannot have run since the backup runs by itself."""
+    if saved.is_present:
+        return PRESENT
+    if saved.kind == DEAD_LETTERS:
+        return _decide_letter(saved, situation)
+    if saved.is_revoked:
+        return REVOKED
+    if saved.state in FINAL_STATES:
+        return FINISHED
+    # The task has become a dead letter since, by failing or through an earlier restore.
+    if removal := _removal(saved, situation):
+        return removal
+    if not saved.has_place:
+        return RESTORED
+    if saved.kind == SET_ASIDE:
+        return SET_ASIDE
+    if saved.is_future and situation.is_lost:
+        return SCHEDULED
+    return RESTORED
+
+
+def _decide_letter(saved: Saved, situation: Situation) -> str:
+    removal = _removal(saved, situation)
+    if removal == PURGED and situation.only_dead_letters:
+        return DEAD_LETTERS
+    if removal:
+        return removal
+    if saved.state == "SUCCESS":
+        return FINISHED
+    # No history is certain to have every replay: it lacks those of `celery-exec`, and is lost with its host.
+    return DOUBTFUL
+
+
+def _removal(saved: Saved, situation: Situation) -> str:
+    if any(id_ in situation.replayed for id_ in saved.ids):
+        return REPLAYED
+    if any(id_ in situation.purged for id_ in saved.ids):
+        return PURGED
+    return ""
+
+
+def restored_key(id_: str, failed: float) -> str:
+    """Return the storage key of a dead letter with the reason RESTORED. Identical tasks of one backup differ in their times."""
+    return f"{id_}~{hashlib.sha256(repr(failed).encode()).hexdigest()[:32]}"
+
+
+def state_since(result: Any, taken: float) -> str:
+    """Return the state in a task's decoded result, or '' unless it was stored after the Unix time `taken`. An ID can be used again."""
+    try:
+        return str(result["status"]) if _timestamp(str(result["date_done"])) >= taken else ""
+    except (LookupError, TypeError, ValueError, OverflowError):
+        return ""
 
 
 def line(kind: str, **fields: Any) -> str:
@@ -30,9 +140,14 @@ def line(kind: str, **fields: Any) -> str:
 
 
 def due_time(headers: Mapping[str, Any]) -> float:
-    """Return the Unix time of a task's ETA, or 0 if it has none. As in a worker, an ETA without a time zone is in UTC."""
+    """Return the Unix time of a task's ETA, or 0 if it has none."""
     try:
-        eta = datetime.fromisoformat(headers["eta"])
-        return eta.replace(tzinfo=eta.tzinfo or UTC).timestamp()
+        return _timestamp(headers["eta"])
     except (LookupError, TypeError, ValueError, OverflowError):
         return 0
+
+
+def _timestamp(text: str) -> float:
+    """Parse an ISO time. As in a worker, a time without a zone is in UTC."""
+    moment = datetime.fromisoformat(text)
+    return moment.replace(tzinfo=moment.tzinfo or UTC).timestamp()

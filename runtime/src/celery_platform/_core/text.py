@@ -6,8 +6,8 @@ import re
 
 #: Begins the line on standard error in which a command names the tasks that it has changed.
 TASKS_LINE = "Tasks affected: "
-#: Begins the line with the JSON list of the purged dead letters' IDs. The host records them, so that a restore skips them.
-PURGED_LINE = "Purged IDs: "
+#: Begin the lines with the JSON lists of the IDs of purged and replayed dead letters. The host records them, so that a restore skips them.
+PURGED_LINE, REPLAYED_LINE = "Purged IDs: ", "Replayed IDs: "
 _COLOUR_CODE = re.compile(r"\x1b\[[0-9;:]*m")
 #: Control characters, line separators, direction overrides, and code points that are no characters. str.isprintable() would
 #: also reject ordinary text, such as Japanese spaces and the joiners in Persian and in emoji.

@@ -22,6 +22,7 @@ from celery_platform._core import layout
 from celery_platform._core.constants import DEAD_LETTERS
 from celery_platform._core.messages import BROKER_HISTORY, MALFORMED_ERRORS, MAX_NUMBER, is_plain, storable
 from celery_platform._core.outcomes import CHORD_INCOMPLETE, EXPECTED, FAILED, REJECTED, RESULT_NOT_STORED, TIME_LIMIT, WORKER_LOST
+from celery_platform._core.recovery_rules import DOUBTFUL_HEADER, RESTORED, RESTORED_EXCEPTION, RESTORED_MESSAGE, restored_key
 from celery_platform._core.revoke_rules import CREATED_HEADER
 
 if TYPE_CHECKING:
@@ -38,7 +39,7 @@ CODEC_HEADER = "celery_platform_codec"
 #: The name of the hash of documents in Redis, and of the exchange and the queue in RabbitMQ.
 NAME = DEAD_LETTERS
 #: Headers that describe previous deliveries. A replay removes them.
-HISTORY_HEADERS = ("redelivered", RUNS_HEADER, SINCE_HEADER, PARKED_HEADER, *BROKER_HISTORY)
+HISTORY_HEADERS = ("redelivered", RUNS_HEADER, SINCE_HEADER, PARKED_HEADER, DOUBTFUL_HEADER, *BROKER_HISTORY)
 
 #: The errors that Celery and kombu raise for unreadable messages and results.
 UNREADABLE_ERRORS = (*MALFORMED_ERRORS, InvalidTaskError, SerializationError, SerializerNotInstalled)
@@ -58,6 +59,7 @@ REASONS = (
     UNDECODABLE,
     INVALID,
     EXPIRED,
+    RESTORED,
     UNREADABLE_LETTER,
 )
 
@@ -154,7 +156,7 @@ class Original:
 
 @dataclass(frozen=True, kw_only=True)
 class DeadLetter:
-    """A task that failed permanently. Times are Unix times."""
+    """A task that failed permanently, or that a restore has left to the operator. Times are Unix times."""
 
     id: str
     task: str
@@ -174,7 +176,22 @@ class DeadLetter:
     @property
     def key(self) -> str:
         """The storage key. Only identical messages share a key."""
+        if self.reason == RESTORED:
+            return restored_key(task_id_of(self.id), self.failed)
         return f"{task_id_of(self.id)}~{self.original.digest}"
+
+    @property
+    def may_have_run(self) -> bool:
+        """Whether a restore has added the dead letter without knowing if its task has run since the backup."""
+        return self.reason == RESTORED or DOUBTFUL_HEADER in self.original.headers
+
+    def to_replay(self) -> Original:
+        """Return the message that a replay sends. A restored task has not failed, so it keeps its retries, ETA and expiry."""
+        fresh = self.original.fresh()
+        if self.reason != RESTORED:
+            return fresh
+        kept = {name: value for name, value in self.original.headers.items() if name in ("retries", "eta", "expires")}
+        return replace(fresh, headers=fresh.headers | kept)
 
 
 LETTER_SCHEMA: dict[str, tuple[type, ...]] = {
@@ -204,6 +221,24 @@ def unreadable_letter(original: Original, error: Exception) -> DeadLetter:
         retries=0,
         received=0,
         failed=0,
+        hostname="",
+    )
+
+
+def restored_letter(original: Original, failed: float) -> DeadLetter:
+    """Return the dead letter for a task of a backup that may have run since. `failed` is the Unix time that gives it its place."""
+    return DeadLetter(
+        id=storable(original.id),
+        task=storable(original.task),
+        reason=RESTORED,
+        original=original,
+        exception=RESTORED_EXCEPTION,
+        message=RESTORED_MESSAGE,
+        traceback=None,
+        runs=0,
+        retries=original.retries,
+        received=failed,
+        failed=failed,
         hostname="",
     )
 

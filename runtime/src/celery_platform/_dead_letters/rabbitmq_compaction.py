@@ -18,7 +18,6 @@ from kombu.entity import Queue
 from celery_platform._brokers.errors import BROKER_ERRORS
 from celery_platform._brokers.rabbitmq.browsing import Turn
 from celery_platform._core.messages import MALFORMED_ERRORS, is_number
-from celery_platform._core.outcomes import EXPECTED
 from celery_platform._core.spool import Spool
 from celery_platform._dead_letters import rabbitmq_store
 from celery_platform._dead_letters.model import UNREADABLE_LETTER, DeadLetter, Original
@@ -38,6 +37,7 @@ def free_space(store: object) -> str:
     if not isinstance(store, RabbitStore):
         return ""
     usage = store.usage
+    # Restored tasks are not moved, because a policy may limit the length of the transit queue. Their review empties their queue.
     queues = [queue for queue in (store.queue, store.expected) if queue.name in usage]
     pinned = [queue for queue in queues if usage[queue.name].removed >= MIN_FREED and usage[queue.name].kept]
     # The copies need space first, and take time.
@@ -68,7 +68,8 @@ def _compact(store: RabbitStore, queues: list[Queue]) -> None:
 
 
 def _home(store: RabbitStore, letter: DeadLetter) -> Queue:
-    return store.expected if letter.reason == EXPECTED and store.expected.name in store.usage else store.queue
+    own = store.own_queue(letter)
+    return own if own and own.name in store.usage else store.queue
 
 
 def _move(store: RabbitStore, open_channel: Callable[[], Any], source: Queue, destination: Callable[[DeadLetter], Queue]) -> None:

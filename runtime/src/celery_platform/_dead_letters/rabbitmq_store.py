@@ -23,8 +23,9 @@ from celery_platform._brokers.rabbitmq.window import Item, Result, Window
 from celery_platform._compat.delayed_delivery import MAX_LEVEL, calculate_routing_key, level_name
 from celery_platform._compat.queue_counts import declare_passively
 from celery_platform._core.constants import RETRY_ONCE
-from celery_platform._core.layout import EXPECTED_LETTERS, LETTERS_IN_TRANSIT
+from celery_platform._core.layout import EXPECTED_LETTERS, LETTERS_IN_TRANSIT, RESTORED_LETTERS
 from celery_platform._core.outcomes import EXPECTED
+from celery_platform._core.recovery_rules import RESTORED
 from celery_platform._dead_letters import parts
 from celery_platform._dead_letters.index import LetterIndex
 from celery_platform._dead_letters.model import NAME, SINCE_HEADER, DeadLetter, Letters, Original
@@ -61,18 +62,19 @@ def copy_options(original: Original) -> dict[str, Any]:
 class RabbitStore(DocumentStore):
     """A store in a quorum queue. The queue holds this store's documents, and messages that a RabbitMQ policy dead-lettered.
 
-    Expected failures have a second queue. A broker that others run may lack it, and then they go to the first. A third
-    queue is empty except during a compaction (rabbitmq_compaction.py).
+    Expected failures and restored tasks have a queue each. A broker that others run may lack these, and then they go to the first. A
+    further queue is empty except during a compaction (rabbitmq_compaction.py).
 
     Args:
         app: The application.
         expire: Seconds for which documents are kept.
-        most: Maximum number of messages in each queue, or None to limit only the expected failures.
+        most: Maximum number of messages in each queue of failures, or None to limit only the expected failures.
     """
 
     #: RabbitMQ delays by whole seconds, and a delayed task can arrive up to one second early.
     least_delay = 2
     queue, expected, transit = _queue(NAME), _queue(EXPECTED_LETTERS), _queue(LETTERS_IN_TRANSIT)
+    restored = _queue(RESTORED_LETTERS)
 
     def __init__(self, app: Celery, expire: int = Settings.dead_letters_expire, most: int | None = None) -> None:
         super().__init__(app)
@@ -94,16 +96,20 @@ class RabbitStore(DocumentStore):
     def add(self, letter: DeadLetter) -> None:
         """See Store."""
         document = self.write(letter)
-        if letter.reason == EXPECTED:
+        if own := self.own_queue(letter):
             try:
-                self.add_document(document, self.expected, self.expire)
+                self.add_document(document, own, self.expire)
             except Exception as error:
                 if not is_permanent(error):
                     raise
-                logger.warning("Cannot use the queue %s, so an expected failure goes to %s: %s", EXPECTED_LETTERS, NAME, error)
+                logger.warning("Cannot use the queue %s, so its dead letter goes to %s: %s", own.name, NAME, error)
             else:
                 return
         self.add_document(document, self.queue, self.expire)
+
+    def own_queue(self, letter: DeadLetter) -> Queue | None:
+        """Return the separate queue for a dead letter's reason, if it has one."""
+        return {EXPECTED: self.expected, RESTORED: self.restored}.get(letter.reason)
 
     def add_document(self, document: str, queue: Queue, expiration: float, headers: dict[str, Any] | None = None) -> None:
         """Publish a document that expires after some seconds, in parts if necessary."""
@@ -160,7 +166,7 @@ class RabbitStore(DocumentStore):
                 indexes.close()
                 reading = Reading(self, indexes.enter_context(LetterIndex[DeadLetter](ids)), turn)
                 reading.read(self.queue(connection.channel()))
-                for optional in (self.expected, self.transit):
+                for optional in (self.expected, self.restored, self.transit):
                     try:
                         # An error closes its channel, which would return another queue's messages.
                         reading.read(optional(connection.channel()))
@@ -232,7 +238,7 @@ class RabbitStore(DocumentStore):
         return replayed
 
     def _replay(self, letter: DeadLetter) -> bool:
-        fresh = letter.original.fresh()
+        fresh = letter.to_replay()
         # Headers that fill their frame leave no room for another header.
         for original in (fresh, fresh.without(SINCE_HEADER)):
             try:
@@ -259,11 +265,7 @@ class RabbitStore(DocumentStore):
         address = (queue.exchange, queue.routing_key) if queue else (original.exchange, original.routing_key)
         if delay:
             address = (level_name(MAX_LEVEL), calculate_routing_key(min(math.ceil(delay), MAX_DELAY), address[1]))
-        self.publish_copy(original, exchange=address[0], routing_key=address[1], declare=[queue] if queue else [])
-
-    def publish_copy(self, original: Original, **options: Any) -> None:
-        """Publish a message's body, headers and properties to the address in `options`."""
-        self.publish(original.body, **options, **copy_options(original))
+        self.publish(original.body, exchange=address[0], routing_key=address[1], declare=[queue] if queue else [], **copy_options(original))
 
 
 def windowed(store: object, items: Iterable[Item], write: Callable[[Item], Result]) -> Iterator[tuple[Item, Result]]:

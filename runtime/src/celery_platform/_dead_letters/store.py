@@ -18,6 +18,7 @@ from celery_platform._brokers.routing import DIRECT_SUFFIX
 from celery_platform._core.layout import OUTCOMES
 from celery_platform._core.messages import MAX_ERROR_LENGTH, MAX_TRACEBACK_LENGTH, shortened, storable, validate_fields
 from celery_platform._core.outcomes import CHORD_INCOMPLETE
+from celery_platform._core.recovery_rules import RESTORED, RESTORED_MESSAGE
 from celery_platform._dead_letters.model import (
     LETTER_SCHEMA,
     ORIGINAL_SCHEMA,
@@ -58,7 +59,8 @@ class Store(Protocol):
     def trim(self, reason: str) -> Iterator[str]:
         """Delete the oldest dead letters beyond the maximum number, if there is one, and yield their task IDs.
 
-        `reason` selects either the expected failures or all others. One call deletes a bounded number, so that the worker is not blocked.
+        `reason` selects either the expected failures or the others. Restored tasks are never deleted. One call deletes a bounded number,
+        so that the worker is not blocked.
         """
 
     def parked(self, letter: DeadLetter) -> Original:
@@ -113,7 +115,7 @@ class DocumentStore:
         """See Store."""
         # Any sender can write this header.
         letter = self.read(original.headers[PARKED_HEADER])
-        if letter.reason not in REASONS:
+        if letter.reason not in REASONS or letter.reason == RESTORED:
             raise ValueError("The postponed dead letter has an unknown failure reason")
         letter = replace(letter, id=storable(letter.id), task=storable(letter.task))
         return replace(letter, original=original.without(PARKED_HEADER), failed=min(letter.failed, time.time()))
@@ -155,6 +157,9 @@ class DocumentStore:
         except Exception as error:
             # The encryption key may be missing, for example. The message can still be replayed.
             fields |= {"message": f"cannot be decoded: {type(error).__name__}", "traceback": None}
+        if fields.get("reason") == RESTORED:
+            # A restore of Redis writes the document without the application's serializer and keys.
+            fields["message"] = RESTORED_MESSAGE
         validate_fields(fields, LETTER_SCHEMA)
         validate_fields(vars(original), ORIGINAL_SCHEMA)
         # Raises for times that cannot be displayed.

@@ -2,26 +2,17 @@
 
 from __future__ import annotations
 
-import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from functools import partial
 from math import inf
-from typing import cast
 
 from celery_platform._brokers.connections import redis_client
 from celery_platform._brokers.options import SOCKET_TIMEOUT
 from celery_platform._brokers.redis.backlog import Arrivals
-from celery_platform._brokers.redis.message import Summary, bounded_name
-from celery_platform._brokers.redis.set_aside import Group, SetAsideStore
-from celery_platform._core.layout import PRIORITIES
-from celery_platform._dead_letters.model import Original
-from celery_platform._dead_letters.rabbitmq_store import RabbitStore
-from celery_platform._dead_letters.redis_store import RedisStore
-from celery_platform._dead_letters.store import Store
-from celery_platform._operations import rabbitmq_set_aside
+from celery_platform._brokers.redis.message import Summary
+from celery_platform._brokers.redis.set_aside import SetAsideStore
 from celery_platform.settings import Settings
 
 #: The age classes of waiting tasks, each with its upper limit in seconds.
@@ -113,24 +104,8 @@ def open_store(settings: Settings) -> Iterator[SetAsideStore]:
         yield SetAsideStore(client, settings.key_prefix)
 
 
-@contextmanager
-def adding(store: Store, settings: Settings) -> Iterator[Callable[[Original], None]]:
-    """Yield a function that adds a task to the set-aside tasks of either broker. It raises the errors of the broker's driver."""
-    if isinstance(store, RabbitStore):
-        yield partial(rabbitmq_set_aside.add, store, now=time.time())
-        return
-    encoded = cast("RedisStore", store).encoded
-    with open_store(settings) as groups:
-
-        def add(original: Original) -> None:
-            priority = min(max(original.properties.get("priority") or 0, PRIORITIES[0]), PRIORITIES[-1])
-            groups.add(Group(original.queue, priority, bounded_name(original.task)), encoded(original), time.time())
-
-        yield add
-
-
 def set_aside_tasks(settings: Settings) -> Counter[str]:
-    """Return the number of set-aside tasks by name. RabbitMQ's are not counted, because that needs a reading of all of them.
+    """Return the number of set-aside tasks by name. RabbitMQ has none.
 
     Raises:
         redis.RedisError: if Redis is unavailable or refuses a command.

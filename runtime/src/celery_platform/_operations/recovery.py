@@ -1,52 +1,48 @@
 """Saves the part of RabbitMQ's data that an application can read, and restores a backup of RabbitMQ into either broker.
 
-_core/recovery_rules.py describes the lines. A restore only adds data, and skips what the broker has, so it can be repeated.
+_core/recovery_rules.py describes the lines, and decides about each. A restore skips what the broker has, so it can be repeated.
 """
 
 from __future__ import annotations
 
 import base64
+import hashlib
 import json
+import logging
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import replace
 from functools import partial
-from itertools import chain
 from typing import Any
 
 import amqp
 from celery import Celery
+from celery.backends.base import DisabledBackend
 from kombu.transport import pyamqp
 
+from celery_platform._brokers.redis.walking import ListWalk
 from celery_platform._control.revoke_stores import Revokes, encode, newer, revoke_store, stored_revokes
 from celery_platform._control.scheduled_tasks import ScheduledTasks
+from celery_platform._core import layout
 from celery_platform._core import recovery_rules as rules
-from celery_platform._core.revoke_rules import is_revoked
+from celery_platform._core.messages import MALFORMED_ERRORS
+from celery_platform._core.revoke_rules import CREATED_HEADER, is_revoked
 from celery_platform._core.spool import SpooledSet
-from celery_platform._dead_letters.model import UNREADABLE_ERRORS, DeadLetter, Original, task_id_of
+from celery_platform._dead_letters.model import UNREADABLE_ERRORS, DeadLetter, Original, restored_letter, task_id_of
 from celery_platform._dead_letters.rabbitmq_store import RabbitStore, windowed
 from celery_platform._dead_letters.store import DocumentStore, Store
-from celery_platform._operations import backlog, rabbitmq_set_aside, transfer
+from celery_platform._legacy import set_aside
+from celery_platform._operations import backlog, transfer
 from celery_platform.settings import Settings
+
+logger = logging.getLogger("celery_platform.dead_letters")
 
 #: Saved items that cannot be decoded.
 UNREADABLE = "unreadable"
 
-
-@dataclass(frozen=True)
-class Request:
-    """What the controller knows about a restore."""
-
-    #: Whether future countdowns are scheduled again. If the broker has not lost its data, a missing countdown was cancelled or run early.
-    reschedule: bool = True
-    only_dead_letters: bool = False
-    #: Task IDs from the history of operations.
-    revoked: list[str] = field(default_factory=list)
-    purged: list[str] = field(default_factory=list)
-    #: The IDs of the tasks in RabbitMQ's delay queues and paused queues, which an application cannot read.
-    present: list[str] = field(default_factory=list)
-    dry_run: bool = False
+#: A decision, and the function that carries it out.
+Step = tuple[str, Callable[[], object]]
 
 
 def saved_lines(app: Celery, store: Store, settings: Settings) -> Iterator[str]:
@@ -58,97 +54,145 @@ def saved_lines(app: Celery, store: Store, settings: Settings) -> Iterator[str]:
         yield rules.line(rules.DEAD_LETTERS, document=documents.write(letter))
 
 
-def _original(saved: dict[str, Any]) -> Original:
-    raw = amqp.Message(base64.b64decode(saved["body"]))
-    raw._load_properties(raw.CLASS_ID, base64.b64decode(saved["properties"]), 0)
+def _original(line: dict[str, Any]) -> Original:
+    raw = amqp.Message(base64.b64decode(line["body"]))
+    raw._load_properties(raw.CLASS_ID, base64.b64decode(line["properties"]), 0)
     raw.delivery_info = {"delivery_tag": 0}
     message = pyamqp.Message(raw)
-    queue = saved["queue"]
-    if saved["saved"] == rules.SET_ASIDE:
-        queue = str(message.headers.get(rabbitmq_set_aside.ORIGIN_HEADER, "?")).partition(" ")[0]
-    return transfer.readdressed(Original.of(message, queue).without(rabbitmq_set_aside.ORIGIN_HEADER))
+    if line["saved"] == rules.SET_ASIDE:
+        return transfer.readdressed(set_aside.original_of(message))
+    return transfer.readdressed(Original.of(message, line["queue"]))
+
+
+def _ids_in_redis(app: Celery, settings: Settings) -> Iterator[str]:
+    """Yield the IDs of the scheduled, queued and set-aside tasks."""
+    with app.pool.acquire(block=True) as connection, connection.default_channel.conn_or_acquire() as client:
+        yield from (task.id for task in ScheduledTasks(connection.default_channel, client, app.amqp.queues))
+    with backlog.open_store(settings) as store:
+        keys = [store.prefix + layout.list_key(queue, priority) for queue in app.amqp.queues for priority in layout.PRIORITIES]
+        keys += [store.key(stored.group) for stored in store.groups()]
+        for key in keys:
+            for step in ListWalk(store.client, key):
+                yield from map(_id_of, step.messages)
+
+
+def _id_of(message: bytes) -> str:
+    try:
+        return str(json.loads(message)["headers"]["id"])
+    except MALFORMED_ERRORS:
+        return ""
 
 
 class Restore:
-    """One restore of an application's lines. Methods raise the errors of kombu and its drivers."""
+    """One restore of an application's lines. Methods raise the errors of kombu and its drivers.
 
-    def __init__(self, app: Celery, store: Store, settings: Settings, request: Request) -> None:
-        self._app, self._store, self._settings, self._request = app, store, settings, request
-        #: Numbers by kind, and by the reason for skipping.
+    `present` has the IDs of the tasks in RabbitMQ's queues, which an application cannot read without delivering them.
+    """
+
+    def __init__(self, app: Celery, store: Store, settings: Settings, situation: rules.Situation, present: Iterable[str]) -> None:
+        self._app, self._store, self._settings, self._situation = app, store, settings, situation
+        #: Numbers by decision.
         self.added: Counter[str] = Counter()
         self.skipped: Counter[str] = Counter()
-        self._revokes = stored_revokes(app, settings) | dict.fromkeys(map(encode, request.revoked), time.time())
+        self._revokes = stored_revokes(app, settings) | dict.fromkeys(map(encode, situation.revoked), time.time())
         self._new_revokes: Revokes = {}
-        self._purged = set(request.purged)
+        #: Several messages can have one ID, so each live message stands for one saved message.
+        self._live = Counter(present)
+        self._reads_results = True
+        self._last_failed = time.time()
 
-    def _waiting_ids(self) -> Iterator[str]:
-        if isinstance(self._store, RabbitStore):
-            with rabbitmq_set_aside.reading(self._store) as tasks:
-                yield from (task.original.id for task in tasks)
-            return
-        with self._app.pool.acquire(block=True) as connection, connection.default_channel.conn_or_acquire() as client:
-            yield from (task.id for task in ScheduledTasks(connection.default_channel, client, self._app.amqp.queues))
-        with backlog.open_store(self._settings) as set_aside:
-            yield from set_aside.task_ids()
-
-    def run(self, lines: Iterable[str]) -> None:
+    def run(self, lines: Iterable[str], dry_run: bool = False) -> None:
         """Add what the broker lacks. The revokes must precede the tasks."""
-        with SpooledSet() as self._letters, SpooledSet() as self._tasks, backlog.adding(self._store, self._settings) as set_aside:
+        with SpooledSet() as self._letters, SpooledSet() as self._seen:
             for letter in self._store.each():
                 self._letters.add(letter.key)
-                self._tasks.add(task_id_of(letter.id))
-            for id in chain(self._request.present, self._waiting_ids()):
-                self._tasks.add(id)
-            steps = filter(None, (self._step(json.loads(text), set_aside) for text in lines))
-            if self._request.dry_run:
-                self.added.update(kind for kind, _ in steps)
+                self._live[task_id_of(letter.id)] += 1
+            if not isinstance(self._store, RabbitStore):
+                self._live.update(_ids_in_redis(self._app, self._settings))
+            steps = self._steps(lines)
+            if dry_run:
+                self.added.update(decision for decision, _ in steps)
                 return
-            self.added.update(kind for (kind, _), _ in windowed(self._store, steps, lambda step: step[1]()))
+            self.added.update(decision for (decision, _), _ in windowed(self._store, steps, lambda step: step[1]()))
         if self._new_revokes and (revokes := revoke_store(self._app, self._settings)):
             revokes.add(self._new_revokes)
 
-    def _step(self, saved: dict[str, Any], set_aside: Callable[[Original], None]) -> tuple[str, Callable[[], object]] | None:
-        """Return the kind under which an item is restored, and the function that writes it. None if it is skipped."""
-        if saved["saved"] == rules.REVOKE:
-            if not self._request.only_dead_letters:
-                # A backup of 0.10.0 has no times.
-                when = saved.get("time") or self._revokes.get(saved["revoke"]) or time.time()
-                new = newer({saved["revoke"]: when}, self._revokes)
-                self._revokes |= new
-                self._new_revokes |= new
-            return None
+    def _steps(self, lines: Iterable[str]) -> Iterator[Step]:
+        for line in map(json.loads, lines):
+            if line["saved"] != rules.DEAD_LETTERS and self._situation.only_dead_letters:
+                continue
+            if line["saved"] == rules.REVOKE:
+                self._learn_revoke(line)
+                continue
+            try:
+                item = DocumentStore(self._app).read(line["document"]) if line["saved"] == rules.DEAD_LETTERS else _original(line)
+            except UNREADABLE_ERRORS:
+                self.skipped[UNREADABLE] += 1
+                continue
+            decision, write = self._letter_step(item) if isinstance(item, DeadLetter) else self._task_step(item, line["saved"])
+            if decision in rules.SKIPPED:
+                self.skipped[decision] += 1
+            else:
+                yield decision, write
+
+    def _learn_revoke(self, line: dict[str, Any]) -> None:
+        # A backup of 0.10.0 has no times.
+        when = line.get("time") or self._revokes.get(line["revoke"]) or time.time()
+        new = newer({line["revoke"]: when}, self._revokes)
+        self._revokes |= new
+        self._new_revokes |= new
+
+    def _letter_step(self, letter: DeadLetter) -> Step:
+        id_ = task_id_of(letter.id)
+        # A task that was replayed since may be waiting, or may have failed again with another key.
+        is_present = self._pair(id_) or letter.key in self._letters
+        saved = rules.Saved(rules.DEAD_LETTERS, (id_, letter.key), is_present=is_present, state=self._state(id_))
+        decision = rules.decide(saved, self._situation)
+        if decision == rules.DOUBTFUL:
+            letter = replace(letter, original=replace(letter.original, headers=letter.original.headers | {rules.DOUBTFUL_HEADER: True}))
+        return decision, partial(self._store.add, letter)
+
+    def _task_step(self, original: Original, kind: str) -> Step:
+        saved = rules.Saved(
+            kind,
+            (original.id,),
+            is_present=self._is_saved_twice(original) or self._pair(original.id),
+            is_revoked=is_revoked(original.headers, self._revokes, encode),
+            is_future=rules.due_time(original.headers) > time.time(),
+            # Only a restore of version 0.10.0 set tasks aside in RabbitMQ, because they may have run.
+            has_place=kind != rules.SET_ASIDE and original.queue in self._app.amqp.queues,
+            state=self._state(original.id),
+        )
+        decision = rules.decide(saved, self._situation)
+        if decision != rules.RESTORED:
+            return decision, partial(transfer.deliver, original, self._store)
+        self._last_failed += rules.ORDER_STEP
+        return decision, partial(self._store.add, restored_letter(original, self._last_failed))
+
+    def _pair(self, id_: str) -> bool:
+        """Return whether the broker has a message with this ID that stands for no other saved message."""
+        if not self._live[id_]:
+            return False
+        self._live[id_] -= 1
+        return True
+
+    def _is_saved_twice(self, original: Original) -> bool:
+        """Return whether a task moved between two queues during the backup. Tasks that were sent separately differ in their times."""
+        times = original.headers.get("eta"), original.headers.get(CREATED_HEADER)
+        return not self._seen.add(repr((original.id, original.retries, times, hashlib.sha256(original.body).hexdigest())))
+
+    def _state(self, id_: str) -> str:
+        if not self._reads_results:
+            return ""
         try:
-            if saved["saved"] == rules.DEAD_LETTERS:
-                letter = DocumentStore(self._app).read(saved["document"])
-                return (rules.DEAD_LETTERS, partial(self._store.add, letter)) if self._wants_letter(letter) else None
-            if self._request.only_dead_letters:
-                return None
-            original = _original(saved)
-        except UNREADABLE_ERRORS:
-            self.skipped[UNREADABLE] += 1
-            return None
-        if not self._wants_task(original):
-            return None
-        is_future = saved["saved"] == rules.SCHEDULED and rules.due_time(original.headers) > time.time()
-        if is_future and self._request.reschedule and original.queue in self._app.amqp.queues:
-            return rules.SCHEDULED, partial(transfer.deliver, original, self._store)
-        return rules.SET_ASIDE, partial(set_aside, original)
-
-    def _wants_letter(self, letter: DeadLetter) -> bool:
-        if letter.key in self._letters:
-            self.skipped[rules.PRESENT] += 1
-            return False
-        if not self._purged.isdisjoint((rules.ALL, task_id_of(letter.id), letter.key)):
-            self.skipped[rules.PURGED] += 1
-            return False
-        return True
-
-    def _wants_task(self, original: Original) -> bool:
-        # A countdown that moved to the next delay queue during the backup was saved twice.
-        if not self._tasks.add(original.id):
-            self.skipped[rules.PRESENT] += 1
-            return False
-        if is_revoked(original.headers, self._revokes, encode):
-            self.skipped[rules.REVOKED] += 1
-            return False
-        return True
+            backend = self._app.backend
+            if isinstance(backend, DisabledBackend):
+                return ""
+            return rules.state_since(backend.get_task_meta(id_, cache=False), self._situation.taken)
+        except UNREADABLE_ERRORS as error:
+            self._reads_results = not isinstance(error, OSError)
+        except Exception as error:
+            # A restore needs only the broker. Without results, it leaves more tasks to the operator.
+            logger.warning("Cannot read which tasks have finished: %s: %s", type(error).__name__, error)
+            self._reads_results = False
+        return ""

@@ -20,6 +20,7 @@ from celery_platform._core.constants import RETRY_ONCE, SKIPPED
 from celery_platform._core.masking import masker
 from celery_platform._core.messages import MAX_NAME_LENGTH, is_number
 from celery_platform._core.outcomes import RESULT_NOT_STORED
+from celery_platform._core.recovery_rules import RESTORED
 from celery_platform._core.revoke_rules import is_revoked
 from celery_platform._dead_letters.model import RUNS_HEADER
 from celery_platform._dead_letters.store import Store
@@ -54,6 +55,7 @@ MEANINGS = {
     ),
 }
 PERHAPS_REPLAYED = "The task has failed, and has no dead letter. If it was replayed, it may be waiting: RabbitMQ cannot search its queues."
+FROM_BACKUP = "The task was restored from a backup, and may have run since. It runs only if its dead letter is replayed."
 UNRECORDED = "The task has done its work, but its result could not be stored. A replay of its dead letter would run it again."
 NOT_SEARCHED = "The task was not found, but the search is incomplete."
 #: The fields of a report, in their order.
@@ -189,7 +191,7 @@ def _dead_letter(letters: Store, settings: Settings, id: str) -> Fields | None:
         return None
     return {
         "state": DEAD,
-        "meaning": UNRECORDED if letter.reason == RESULT_NOT_STORED else MEANINGS[DEAD],
+        "meaning": {RESULT_NOT_STORED: UNRECORDED, RESTORED: FROM_BACKUP}.get(letter.reason, MEANINGS[DEAD]),
         "task": letter.task,
         "queue": letter.original.queue,
         "attempts": letter.retries + max(1, letter.runs),

@@ -19,7 +19,6 @@ from celery_platform._brokers.pauses.model import Pause, read_pauses
 from celery_platform._brokers.pauses.selection import pause_store
 from celery_platform._brokers.rabbitmq import held
 from celery_platform._brokers.redis.message import summarize
-from celery_platform._operations import rabbitmq_set_aside
 from celery_platform._operations.backlog import open_store
 from celery_platform.settings import Settings
 
@@ -43,12 +42,12 @@ class QueueTotals:
 
 @dataclass(frozen=True)
 class Totals:
-    """The tasks of an application. A number is None while another client reads those messages from RabbitMQ."""
+    """The tasks of an application. `dead_letters` is None while another client reads them from RabbitMQ."""
 
     queues: list[QueueTotals]
     dead_letters: int | None
-    #: RabbitMQ keeps them in one queue, so only this total is known there.
-    set_aside: int | None
+    #: Includes the tasks of queues that are no longer declared.
+    set_aside: int
 
 
 def read_totals(app: Celery, settings: Settings) -> Totals:
@@ -59,7 +58,6 @@ def read_totals(app: Celery, settings: Settings) -> Totals:
     with closing(poller):
         found = poller.poll()
         ages = {queue: int(age) for queue, age in longest_waits(poller, found).items()} if isinstance(poller, stats.RedisPoller) else {}
-        all_set_aside = rabbitmq_set_aside.count(poller.connection) if isinstance(poller, stats.RabbitMQPoller) else None
     if found.errors:
         raise OperationalError("; ".join(f"Cannot read the queue {name}: {error}" for name, error in found.errors.items()))
     with closing(pause_store(app, settings)) as store:
@@ -68,6 +66,7 @@ def read_totals(app: Celery, settings: Settings) -> Totals:
         pauses |= read_pauses(store, [name for name in names if name not in pauses])
 
     set_aside: dict[str, int] = {}
+    all_set_aside = 0
     if settings.uses_redis_broker:
         with open_store(settings) as aside:
             groups = aside.groups()

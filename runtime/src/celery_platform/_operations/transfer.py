@@ -39,7 +39,8 @@ from celery_platform._dead_letters.model import PARKED_HEADER, RUNS_HEADER, UNRE
 from celery_platform._dead_letters.rabbitmq_store import RabbitStore, windowed
 from celery_platform._dead_letters.selection import store_for
 from celery_platform._dead_letters.store import Store
-from celery_platform._operations import backlog, rabbitmq_set_aside
+from celery_platform._legacy.set_aside import move_to_letters
+from celery_platform._operations import backlog
 from celery_platform._operations.pausing import move_pauses
 from celery_platform._operations.revocation import copy_revokes
 from celery_platform.exceptions import BadSettings, PlatformError
@@ -128,8 +129,7 @@ def transfer(url: str, password: str, app: Celery, store: Store, settings: Setti
         moved["dead-letters"] += source_store.remove(copied)
     problems = [f"{len(refused)} messages remain in the source broker, because {'; '.join(refused[:20])}"] if refused else []
     if isinstance(source_store, RabbitStore):
-        with rabbitmq_set_aside.reading(source_store) as tasks, backlog.adding(store, settings) as add:
-            moved.update("set-aside" for _ in tasks.take(store, add))
+        moved += Counter({"dead-letters": move_to_letters(source_store, store)})
     if set_aside := backlog.set_aside_tasks(source_settings).total():
         if settings.uses_redis_broker:
             with backlog.open_store(source_settings) as old, backlog.open_store(settings) as new:

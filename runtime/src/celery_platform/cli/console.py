@@ -16,7 +16,7 @@ from typing import Any
 
 import click
 from celery import Celery
-from kombu import serialization
+from kombu import compression, serialization
 
 from celery_platform._brokers import writes
 from celery_platform._brokers.errors import BROKER_ERRORS, OutcomeUnknown
@@ -66,7 +66,10 @@ def read_arguments(original: Original, app: Celery, mask: Mask | None = None) ->
     """
     try:
         accept = serialization.prepare_accept_content(app.conf.accept_content)
-        body = serialization.loads(original.body, original.content_type, original.content_encoding, accept=accept)
+        # A restore of Redis leaves a body compressed.
+        codec = original.headers.get("compression")
+        data = compression.decompress(original.body, codec) if codec else original.body
+        body = serialization.loads(data, original.content_type, original.content_encoding, accept=accept)
         args, kwargs = (body["args"], body["kwargs"]) if isinstance(body, dict) else body[:2]
         json.dumps([args, kwargs])
     except Exception as error:

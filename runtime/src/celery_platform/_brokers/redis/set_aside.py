@@ -5,17 +5,13 @@ The lists neither expire nor have a size limit. Tasks move between a queue and a
 
 from __future__ import annotations
 
-import json
 import re
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from celery_platform._brokers.redis.lua import Script
-from celery_platform._brokers.redis.walking import ListWalk
 from celery_platform._core.layout import SET_ASIDE_INDEX, list_key, set_aside_key, set_aside_member, set_aside_queue, wake_key
-from celery_platform._core.messages import MALFORMED_ERRORS
 
 if TYPE_CHECKING:
     from redis import Redis
@@ -81,18 +77,6 @@ class SetAsideStore:
         for group, size, _ in self.groups():
             counts[group.task] += size
         return counts
-
-    def add(self, group: Group, message: str, now: float) -> None:
-        """Add a message to a group. The group gets a new time, because a count from before would now select this message."""
-        self.client.pipeline().zadd(self.index_key, {group.member: now}).lpush(self.key(group), message).execute()
-
-    def task_ids(self) -> Iterator[str]:
-        """Yield the IDs of the tasks that have one."""
-        for stored in self.groups():
-            for step in ListWalk(self.client, self.key(stored.group)):
-                for message in step.messages:
-                    with suppress(*MALFORMED_ERRORS):
-                        yield json.loads(message)["headers"]["id"]
 
     def replay(self, stored: StoredGroup) -> Iterator[int]:
         """Append a group's tasks to their queue, and yield the size of each batch."""

@@ -10,7 +10,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager, nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any
 
@@ -23,8 +23,8 @@ from celery_platform._core.masking import Mask, masker
 from celery_platform._core.messages import MAX_NAME_LENGTH, shortened
 from celery_platform._core.outcomes import RESULT_NOT_STORED
 from celery_platform._core.spool import Spool
-from celery_platform._core.text import PURGED_LINE, printable
-from celery_platform._dead_letters.model import REASONS, DeadLetter
+from celery_platform._core.text import PURGED_LINE, REPLAYED_LINE, printable
+from celery_platform._dead_letters.model import REASONS, DeadLetter, task_id_of
 from celery_platform._dead_letters.rabbitmq_compaction import free_space
 from celery_platform._dead_letters.rabbitmq_store import one_reading
 from celery_platform._dead_letters.store import Store
@@ -57,6 +57,14 @@ class _Group:
     last: float = 0
     count: int = 0
     traceback: str | None = None
+
+
+@dataclass
+class _Removal:
+    """The task names of the dead letters that a replay or a purge has selected, by ID, and the number that it has removed."""
+
+    selected: dict[str, str] = field(default_factory=dict)
+    count: int = 0
 
 
 @click.group("dead-letters")
@@ -157,7 +165,7 @@ def groups(as_json: bool, **filters: Any) -> None:
     settings = read_settings()
     mask = masker(settings)
     grouped: dict[tuple[str, str, str], _Group] = {}
-    with Spool[dict[str, str]]() as members:
+    with Spool[dict[str, Any]]() as members:
         with open_deployment() as (app, store):
             # A later count from `backlog totals` shows whether this listing is still current.
             with closing(stats.poller_for(app, settings, verify=True)) as poller:
@@ -208,14 +216,16 @@ def show(id: str, arguments: bool, as_json: bool) -> None:
 def replay(ids: tuple[str, ...], stdin: bool, everything: bool, yes: bool, **filters: Any) -> None:
     """Requeue dead letters as fresh tasks with their original IDs, and remove them from the dead letter store.
 
-    --all skips the tasks that finished but could not store their result, unless --reason selects them.
+    Without --reason, --all skips the tasks that finished but could not store their result, and those that may have run since the backup
+    from which they were restored. A task with the reason `restored` keeps its ETA and its retries.
     """
     ids += tuple(json.load(sys.stdin)) if stdin else ()
-    with _removing(ids, yes) as store:
-        selected = _selected(store, ids, everything, filters, skip_finished=everything and not filters["reason"])
+    with _removing(ids, yes, REPLAYED_LINE) as (store, removal):
+        selected = removal.selected = _selected(store, ids, everything, filters, avoids_repeats=everything and not filters["reason"])
         if selected and not yes and everything:
             confirm(f"Replay {len(selected)} tasks?")
-        _report("replayed", store.replay([*selected], Progress("Replayed", len(selected)).add), selected, ids, filters["until"])
+        removal.count = store.replay([*selected], Progress("Replayed", len(selected)).add)
+    _report("replayed", removal.count, selected, ids, filters["until"])
 
 
 @dead_letters.command()
@@ -223,33 +233,34 @@ def replay(ids: tuple[str, ...], stdin: bool, everything: bool, yes: bool, **fil
 def purge(ids: tuple[str, ...], stdin: bool, everything: bool, yes: bool, **filters: Any) -> None:
     """Delete dead letters permanently."""
     ids += tuple(json.load(sys.stdin)) if stdin else ()
-    with _removing(ids, yes) as store:
-        selected = _selected(store, ids, everything, filters)
+    with _removing(ids, yes, PURGED_LINE) as (store, removal):
+        selected = removal.selected = _selected(store, ids, everything, filters)
         if selected and not yes:
             confirm(f"Permanently delete {len(selected)} dead letters?")
-        count = store.remove(selected, Progress("Deleted", len(selected)).add)
-        if selected and not sys.stderr.isatty():
-            click.echo(PURGED_LINE + json.dumps([*selected]), err=True)
-        _report("deleted", count, selected, ids, filters["until"])
+        removal.count = store.remove(selected, Progress("Deleted", len(selected)).add)
+    _report("deleted", removal.count, selected, ids, filters["until"])
 
 
 @contextmanager
-def _removing(ids: tuple[str, ...], yes: bool) -> Iterator[Store]:
-    """Yield the store for a replay or a purge, and then free the broker's disk space."""
+def _removing(ids: tuple[str, ...], yes: bool, line: str) -> Iterator[tuple[Store, _Removal]]:
+    """Yield the store for a replay or a purge. Then print the removed IDs after `line`, and free the broker's disk space."""
+    removal = _Removal()
     with open_deployment() as (_, store):
-        try:
-            with one_reading(store, ids or None) if yes else nullcontext():
-                yield store
-        except click.exceptions.Exit:
-            # Some of the dead letters were not found, or were kept.
-            _free_space(store)
-            raise
-        _free_space(store)
+        with one_reading(store, ids or None) if yes else nullcontext():
+            yield store, removal
+        if notice := free_space(store):
+            click.echo(printable(notice), err=True)
+        if not sys.stderr.isatty():
+            click.echo(line + json.dumps(_removed_ids(store, removal)), err=True)
 
 
-def _free_space(store: Store) -> None:
-    if notice := free_space(store):
-        click.echo(printable(notice), err=True)
+def _removed_ids(store: Store, removal: _Removal) -> list[str]:
+    """Return the selected IDs without those that were kept, which a restore must not skip."""
+    if removal.count == len(removal.selected):
+        return [*removal.selected]
+    # A dead letter is shown with its task's ID once the others with that ID are gone.
+    kept = {name for letter in store.each({*removal.selected, *map(task_id_of, removal.selected)}) for name in (letter.id, letter.key)}
+    return [id for id in removal.selected if id not in kept]
 
 
 def _report(done: str, count: int, selected: dict[str, str], ids: tuple[str, ...], until: object) -> None:
@@ -260,17 +271,23 @@ def _report(done: str, count: int, selected: dict[str, str], ids: tuple[str, ...
     report(done, count, selected, ids, "dead letter")
 
 
-def _selected(store: Store, ids: tuple[str, ...], everything: bool, filters: dict[str, Any], skip_finished: bool = False) -> dict[str, str]:
+def _selected(
+    store: Store, ids: tuple[str, ...], everything: bool, filters: dict[str, Any], avoids_repeats: bool = False
+) -> dict[str, str]:
     """Return the task names of the selected dead letters by ID."""
     validate_selection(ids, everything, filters | {"until": None})
-    selected, skipped = {}, 0
+    selected, finished, restored = {}, 0, Counter[str]()
     for letter in _filtered(store.each(None if everything else set(ids)), **filters):
-        if skip_finished and letter.reason == RESULT_NOT_STORED:
-            skipped += 1
+        if avoids_repeats and letter.reason == RESULT_NOT_STORED:
+            finished += 1
+        elif avoids_repeats and letter.may_have_run:
+            restored[letter.reason] += 1
         else:
             selected[letter.id] = letter.task
-    if skipped:
-        click.echo(f"Skipped {skipped} finished tasks whose result was not stored. To run them again, add --reason {RESULT_NOT_STORED}.")
+    if finished:
+        click.echo(f"Skipped {finished} finished tasks whose result was not stored. To run them again, add --reason {RESULT_NOT_STORED}.")
+    for reason, count in restored.items():
+        click.echo(printable(f"Skipped {count} tasks from a backup that may have run since. To run them, add --reason {reason}."))
     return selected
 
 
@@ -278,13 +295,17 @@ def _iso(timestamp: float) -> str:
     return datetime.fromtimestamp(timestamp, UTC).isoformat(timespec="seconds")
 
 
-def _describe_member(letter: DeadLetter, mask: Mask) -> dict[str, str]:
+def _doubt(letter: DeadLetter) -> dict[str, Any]:
+    return {"may_have_run": True} if letter.may_have_run else {}
+
+
+def _describe_member(letter: DeadLetter, mask: Mask) -> dict[str, Any]:
     message = shortened(mask(letter.message), ERROR_LENGTH)
-    return {"id": letter.id, "queue": letter.original.queue, "failed": _iso(letter.failed), "message": message}
+    return {"id": letter.id, "queue": letter.original.queue, "failed": _iso(letter.failed), "message": message} | _doubt(letter)
 
 
 def _describe_group(
-    key: tuple[str, str, str], group: _Group, members: Spool[dict[str, str]], mask: Mask, with_traceback: bool
+    key: tuple[str, str, str], group: _Group, members: Spool[dict[str, Any]], mask: Mask, with_traceback: bool
 ) -> dict[str, Any]:
     """Return the fields of a group with its dead letters, the latest first."""
     task, exception, reason = key
@@ -313,6 +334,7 @@ def _describe(letter: DeadLetter, app: Celery | None, mask: Mask) -> dict[str, A
         "received": _iso(letter.received),
         "failed": _iso(letter.failed),
         "hostname": letter.hostname,
+        **_doubt(letter),
     }
     if app is not None:
         fields["args"], fields["kwargs"] = read_arguments(letter.original, app, mask)

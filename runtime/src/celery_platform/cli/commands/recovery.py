@@ -7,6 +7,7 @@ import sys
 
 import click
 
+from celery_platform._core.recovery_rules import Situation
 from celery_platform.cli._answers import print_answer
 from celery_platform.cli.console import open_deployment, read_settings
 
@@ -28,12 +29,16 @@ def save() -> None:
 
 
 @recovery.command()
-def restore() -> None:
-    """Read a request and then the lines of a backup from standard input, and add their data to the broker."""
-    from celery_platform._operations.recovery import Request, Restore
+@click.option("--dry-run", is_flag=True, help="Only count.")
+def load(dry_run: bool) -> None:
+    """Read a request and then the lines of a backup from standard input, and add their data to the broker.
 
-    request = Request(**json.loads(sys.stdin.readline()))
+    The request has the fields of the `situation`, and the IDs that are `present` in RabbitMQ's queues.
+    """
+    from celery_platform._operations.recovery import Restore
+
+    request = json.loads(sys.stdin.readline())
     with open_deployment() as (app, store):
-        restoring = Restore(app, store, read_settings(), request)
-        restoring.run(sys.stdin)
+        restoring = Restore(app, store, read_settings(), Situation(**request["situation"]), request["present"])
+        restoring.run(sys.stdin, dry_run)
     print_answer({"added": restoring.added, "omitted": restoring.skipped})

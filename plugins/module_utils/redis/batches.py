@@ -1,0 +1,32 @@
+"""Write to a Redis in transactions of many commands. With `appendfsync always`, each transaction waits for one disk flush."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from .client import Client
+
+#: Commands and bytes at which a transaction is sent. The server answers no other client while it runs one.
+MOST_COMMANDS, MOST_BYTES = 1000, 2**20
+
+Command = tuple[str | bytes | int, ...]
+#: Commands that must be applied together.
+Write = Sequence[Command]
+
+
+def write_all(client: Client, database: int, writes: Iterable[Write]) -> None:
+    """Apply writes in their order. Raises OSError or RedisError."""
+    batch: list[Command] = []
+    size = 0
+    for write in writes:
+        batch += write
+        size += sum(len(word) for command in write for word in command if isinstance(word, bytes))
+        if len(batch) >= MOST_COMMANDS or size >= MOST_BYTES:
+            _send(client, database, batch)
+            batch, size = [], 0
+    if batch:
+        _send(client, database, batch)
+
+
+def _send(client: Client, database: int, batch: list[Command]) -> None:
+    client.pipeline([("SELECT", database), ("MULTI",), *batch, ("EXEC",)])

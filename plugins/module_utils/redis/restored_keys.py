@@ -1,0 +1,126 @@
+"""The keys without tasks that a restore copies. A key of unknown meaning could start work, so it is only counted."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from datetime import UTC, datetime
+from itertools import islice
+
+from ..formats import layout
+from .batches import Command, Write
+from .client import Client
+from .contents import OWN_PREFIX, parsed, prefix_of
+
+RESULTS, CHORDS, REVOKES, PAUSES, SCHEDULES = "results", "chords", "revokes", "pauses", "schedules"
+TRANSIENT, UNKNOWN = "transient", "unknown"
+#: RedBeat's keys: the start of each entry's, the due times by entry, and the names of the entries from `beat_schedule`.
+ENTRY, DUE_TIMES, STATIC_NAMES = b"redbeat:", b"redbeat::schedule", b"redbeat::statics"
+#: The first pattern that matches the start of a name gives its kind. Celery 5.4 puts an underscore before the key of a result.
+KINDS = {
+    RESULTS: f"_?{layout.TASK_RESULT}",
+    CHORDS: f"_?{layout.GROUP_RESULT}|migration:",
+    REVOKES: "revoked:",
+    PAUSES: layout.PAUSE_PREFIX,
+    SCHEDULES: f"{DUE_TIMES.decode()}$",
+    # Running services write these again. Indexes and RedBeat's entries are copied with the data that they belong to.
+    TRANSIENT: f"({'|'.join(layout.RESERVED_WORDS)}):|_kombu[.]|celeryev[.]|.*[.]pidbox|unacked|{layout.DEAD_LETTER_INDEX}",
+}
+PATTERN = re.compile("|".join(f"(?P<{kind}>{pattern})" for kind, pattern in KINDS.items()).encode())
+#: Keys whose existence one round trip checks.
+PAGE = 100
+
+
+def kind_of(key: bytes) -> str:
+    """Return one of KINDS, or UNKNOWN."""
+    if key.startswith(OWN_PREFIX):
+        return TRANSIENT
+    match = PATTERN.match(key.removeprefix(prefix_of(key)))
+    return str(match.lastgroup) if match else UNKNOWN
+
+
+class Keys:
+    """The writes that add a backup's keys to a server. Live values win. Select the same database on both clients."""
+
+    def __init__(self, source: Client, target: Client) -> None:
+        self._source, self._target = source, target
+
+    def missing(self, keys: Iterable[bytes], merges: bool = False) -> Iterator[Write]:
+        """Yield a write for each key that the target lacks. With `merges`, a key that it has gains the missing members."""
+        remaining = iter(keys)
+        while page := list(islice(remaining, PAGE)):
+            saved = self._source.pipeline(("TYPE", key) for key in page)
+            live = self._target.pipeline(("TYPE", key) for key in page)
+            deadlines = self._source.pipeline(("PEXPIRETIME", key) for key in page)
+            for key, kind, live_kind, deadline in zip(page, saved, live, deadlines, strict=True):
+                if live_kind == "none":
+                    write = self._copy(key, kind, deadline)
+                elif merges and live_kind == kind:
+                    write = self._members(key, kind)
+                else:
+                    continue
+                if write:
+                    yield write
+
+    def _copy(self, key: bytes, kind: str, deadline: int) -> Write:
+        if kind == "string":
+            expiry = ("PXAT", deadline) if deadline > 0 else ()
+            value = self._source("GET", key)
+            return [] if value is None else [("SET", key, value, "NX", *expiry)]
+        commands = self._members(key, kind)
+        if commands and deadline > 0:
+            commands.append(("PEXPIREAT", key, deadline, "NX"))
+        return commands
+
+    def _members(self, key: bytes, kind: str) -> list[Command]:
+        source, target = self._source, self._target
+        if kind == "list":
+            missing = Counter(source("LRANGE", key, 0, -1)) - Counter(target("LRANGE", key, 0, -1))
+            return [("RPUSH", key, item) for item in missing.elements()]
+        if kind == "set":
+            return [("SADD", key, member) for member in set(source("SMEMBERS", key)) - set(target("SMEMBERS", key))]
+        if kind == "zset":
+            live = set(target("ZRANGE", key, 0, -1))
+            return [("ZADD", key, "NX", score, member) for member, score in self._scores(key).items() if member not in live]
+        if kind == "hash":
+            fields = set(source("HKEYS", key)) - set(target("HKEYS", key))
+            return [("HSETNX", key, field, source("HGET", key, field)) for field in fields]
+        return []
+
+    def _scores(self, key: bytes) -> dict[bytes, bytes]:
+        found = self._source("ZRANGE", key, 0, -1, "WITHSCORES")
+        return dict(zip(found[::2], found[1::2], strict=True))
+
+    def entries(self, due_times: bytes, overdue: list[str]) -> Iterator[Write]:
+        """Yield a write for each missing RedBeat entry.
+
+        An entry that has been due since the backup may have run, so it waits for its next time. Its name is added to `overdue`.
+        """
+        prefix, now = prefix_of(due_times), datetime.now(UTC)
+        static = set(self._source("SMEMBERS", prefix + STATIC_NAMES))
+        # Beat has then created the entries of the deployed `beat_schedule`. Otherwise, it removes the outdated ones when it starts.
+        has_started = self._target("EXISTS", prefix + STATIC_NAMES)
+        for key, score in self._scores(due_times).items():
+            name = key.removeprefix(prefix + ENTRY)
+            if name in static and has_started:
+                continue
+            for fields in self.missing([key]):
+                write: list[Command] = [*fields, ("ZADD", due_times, "NX", score, key)]
+                if name in static:
+                    write.append(("SADD", prefix + STATIC_NAMES, name))
+                # An entry with a negative score has ended.
+                if 0 <= float(score) <= now.timestamp():
+                    write.append(("HSET", key, "meta", _with_last_run(self._source("HGET", key, "meta"), now)))
+                    overdue.append(name.decode(errors="replace"))
+                yield write
+
+
+def _with_last_run(meta: bytes | None, moment: datetime) -> str:
+    """Return the field `meta` of an entry with another last run, which is a time in UTC (redbeat/decoder.py)."""
+    fields = {name: getattr(moment, name) for name in ("year", "month", "day", "hour", "minute", "second")}
+    saved = parsed(meta)
+    if not isinstance(saved, dict):
+        saved = {}
+    return json.dumps(saved | {"last_run_at": {"__type__": "datetime", "timezone": "UTC", **fields}})

@@ -1,0 +1,41 @@
+"""What operators have changed since a backup, according to the records of effects in the hosts' audit logs."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
+from typing import Any
+
+Facts = Mapping[str, Any]
+
+
+class History:
+    """The operations since the Unix time `taken`, from the results of `_data_identity` by host."""
+
+    def __init__(self, answers: Mapping[str, Facts], taken: float) -> None:
+        since = datetime.fromtimestamp(taken, UTC).strftime("%Y-%m-%dT%H:%M:%S")
+        logs = {host: answer.get("runs", ()) for host, answer in answers.items()}
+        self._surviving = {host for host, runs in logs.items() if any(run["started"] < since for run in runs)}
+        recent = [run for runs in logs.values() for run in runs if run["started"] >= since]
+        self._runs = sorted(recent, key=lambda run: run["started"])
+
+    def has_survivor(self, hosts: Sequence[str]) -> bool:
+        """Return whether one of these hosts has existed since the backup."""
+        return not self._surviving.isdisjoint(hosts)
+
+    def _runs_of(self, application: str) -> list[Facts]:
+        # The purges of version 0.10.0 name no application.
+        return [run for run in self._runs if run.get("application", application) == application]
+
+    def targets(self, effect: str, application: str) -> list[str]:
+        """Return the IDs that were `revoked`, `replayed` or `purged`, or the queues that were `resumed`."""
+        return [target for run in self._runs_of(application) for target in run.get(effect, ())]
+
+    def pauses(self, application: str, saved: Facts) -> dict[str, Any]:
+        """Return the details of each pause that still applies, by queue, given the pauses in the backup."""
+        pauses = dict(saved)
+        for run in self._runs_of(application):
+            pauses |= run.get("paused", {})
+            for queue in run.get("resumed", ()):
+                pauses.pop(queue, None)
+        return pauses

@@ -1,0 +1,61 @@
+"""The decision of a restore about each saved task and dead letter."""
+
+import pytest
+
+from celery_platform._core.recovery_rules import Saved, Situation, decide, state_since
+
+INTACT, ONLY_LETTERS = {"is_lost": False}, {"only_dead_letters": True}
+REPLAYED, PURGED = {"replayed": ["id"]}, {"purged": ["id"]}
+
+
+@pytest.mark.parametrize(
+    ("kind", "facts", "situation", "decision"),
+    [
+        ("queued", {}, {}, "restored"),
+        ("queued", {}, INTACT, "restored"),
+        ("queued", {"is_present": True}, {}, "present"),
+        ("queued", {"is_revoked": True}, {}, "revoked"),
+        ("queued", {"state": "SUCCESS"}, {}, "finished"),
+        ("queued", {"state": "FAILURE"}, {}, "finished"),
+        ("queued", {"state": "REVOKED"}, {}, "finished"),
+        ("queued", {"state": "RETRY"}, {}, "restored"),
+        ("queued", {}, REPLAYED, "replayed"),
+        ("queued", {}, PURGED, "purged"),
+        ("queued", {}, {"replayed": ["other"], "purged": ["other"]}, "restored"),
+        ("scheduled", {}, {}, "restored"),
+        ("scheduled", {"is_future": True}, {}, "scheduled"),
+        ("scheduled", {"is_future": True}, INTACT, "restored"),
+        ("scheduled", {"is_future": True, "has_place": False}, {}, "restored"),
+        ("scheduled", {"is_future": True, "is_revoked": True}, {}, "revoked"),
+        ("scheduled", {"is_future": True, "is_present": True}, {}, "present"),
+        ("scheduled", {"is_future": True, "state": "SUCCESS"}, {}, "finished"),
+        ("set_aside", {}, {}, "set_aside"),
+        ("set_aside", {"has_place": False}, {}, "restored"),
+        ("dead_letters", {}, {}, "doubtful"),
+        ("dead_letters", {}, INTACT | ONLY_LETTERS, "doubtful"),
+        ("dead_letters", {"is_present": True}, {}, "present"),
+        ("dead_letters", {"state": "SUCCESS"}, {}, "finished"),
+        ("dead_letters", {"state": "FAILURE"}, {}, "doubtful"),
+        ("dead_letters", {}, REPLAYED, "replayed"),
+        ("dead_letters", {}, {"replayed": ["key"]}, "replayed"),
+        ("dead_letters", {}, PURGED, "purged"),
+        ("dead_letters", {}, PURGED | ONLY_LETTERS, "dead_letters"),
+        ("dead_letters", {}, REPLAYED | PURGED | ONLY_LETTERS, "replayed"),
+    ],
+)
+def test_decision(kind, facts, situation, decision):
+    assert decide(Saved(kind, ("id", "key"), **facts), Situation(**situation)) == decision
+
+
+@pytest.mark.parametrize(
+    ("result", "state"),
+    [
+        ({"status": "SUCCESS", "date_done": "1970-01-01T00:01:40+00:00"}, "SUCCESS"),
+        ({"status": "SUCCESS", "date_done": "1970-01-01T00:01:40"}, "SUCCESS"),
+        ({"status": "SUCCESS", "date_done": "1970-01-01T01:01:39+01:00"}, ""),
+        ({"status": "STARTED", "date_done": None}, ""),
+        (None, ""),
+    ],
+)
+def test_only_a_result_since_the_backup_counts(result, state):
+    assert state_since(result, 100) == state
