@@ -234,13 +234,16 @@ def _deploy(request: Request) -> int:
             return status
         print()
         # The status is shown even if the demo fails.
-        failed = False
+        demo = 0
         # The runbooks repair a broker with --tags. The demo would then time out behind the backlog, or add to it.
         if site.ssh_config.exists() and not selection.tags:
-            failed = bool(play(untagged, *site.sources(), playbook("operations.demo"), parts=False))
+            demo = play(untagged, *site.sources(), playbook("operations.demo"), parts=False)
             print()
         reports = [playbook("operations.web_pages"), playbook("operations.status"), "-e", "status_strict=false"]
-        failed |= bool(play(untagged, *site.sources(), *reports, parts=False))
+        verdict = play(untagged, *site.sources(), *reports, parts=False)
+    if verdict or demo:
+        print(f"\nThe deploy has failed its final checks. Full Ansible log: {log}", file=sys.stderr)
+        return 1
     steps = {"console": "see queues, workers and failed tasks in a browser", "deploy": f"redeploy after you edit {site.inventory}"}
     if site.ssh_config.exists():
         shell = "open a shell on a worker host, then try: celery-exec celery inspect active"
@@ -251,7 +254,7 @@ def _deploy(request: Request) -> int:
     print(f"  To send one of your tasks: {typed('exec', site, from_make=False)} celery call TASK --args '[1, 2]'")
     minutes, seconds = divmod(round(time.monotonic() - started), 60)
     print(f"\nDeployed in {minutes} min {seconds} s. Full Ansible log: {log}")
-    return int(failed)
+    return 0
 
 
 def _maintain(request: Request) -> int:
