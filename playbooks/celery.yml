@@ -7,5 +7,8 @@
 - name: Install the new application revision
   import_playbook: prepare.yml
 
+- name: Check that the brokers have kept their data
+  import_playbook: stages/data.yml
+
 - name: Start the application services
   import_playbook: stages/celery.yml

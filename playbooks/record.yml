@@ -30,18 +30,3 @@
       when:
         - "'rabbitmq' in group_names"
         - "'redis' not in group_names"
-
-    - name: Check that the brokers have kept their data
-      when: "'_celery_platform_identified' in groups"
-      block:
-        - name: Read the IDs of the brokers' data
-          ansible.builtin.import_tasks: tasks/read_data_identity.yml
-
-        - name: Create the record of the brokers' data
-          ansible.builtin.import_tasks: tasks/record_data_identity.yml
-
-        - name: Show the data that was lost
-          ansible.builtin.debug:
-            msg: "WARNING: {{ __data_plan.losses | join(' ') }}"
-          run_once: true
-          when: __data_plan.losses | length > 0

@@ -11,12 +11,13 @@
 #     stages/redis.yml         redis, redis_sentinel
 #     stages/rabbitmq.yml      rabbitmq
 #   stages/services.yml
+#     stages/data.yml          Finds a broker that has lost its data
 #     stages/celery.yml        Runs the deploy commands, and switches workers and beat to the new revision, host by host
 #     stages/producers.yml     celery_producer
 #     stages/flower.yml        celery_monitor, celery_flower, monitoring_proxy
 #     stages/monitoring.yml    host_checks, exporters, log_forwarder, alertmanager, prometheus, dashboards
 #     stages/cleanup.yml       Removes services that have left the inventory
-#     record.yml               Records the deployed settings, and reports a broker that has lost its data
+#     record.yml               Records the deployed settings
 - name: Check all settings
   import_playbook: preflight.yml
   vars:

@@ -31,7 +31,8 @@ celery-stack [-e ENVIRONMENT | -i INVENTORY] COMMAND [OPTIONS]
 
 The exit status is Ansible's: 0 for success, 2 for a failure and 4 for an unreachable host. A command that skips
 unreachable hosts exits with 0, or with 2 if none answers. An invalid command line exits with 2, and a declined
-question with 1. For shell completion, add `eval "$(celery-stack completion bash)"` to your profile; zsh and fish work too.
+question with 1. A command that deploys exits with 10 if it has done its work, but a broker has [lost its data](../runbooks/DataLost.md).
+For shell completion, add `eval "$(celery-stack completion bash)"` to your profile; zsh and fish work too.
 `celery-stack vault` runs `ansible-vault`, and `celery-stack ssh` opens a shell on a host, with the inventory's connection settings.
 `celery-stack console` opens the [console](../how-to/console.md), which has its own [rules and limits](../commands/console.md).
 

@@ -13,9 +13,11 @@
       ansible.builtin.import_tasks: ../tasks/copy_pauses.yml
       tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]
 
-    - name: Stop if no host is new and no command is due
+    - name: Stop if no host is new, no pause was lost and no command is due
       ansible.builtin.meta: end_play
-      when: ansible_play_hosts | map('extract', hostvars) | map(attribute='__celery_app_checked.commands_due', default=true) is not any
+      when:
+        - ansible_play_hosts | map('extract', hostvars) | map(attribute='__celery_app_checked.commands_due', default=true) is not any
+        - __data_loss.pauses | default({}) | length == 0
       tags: [always]
 
     - name: Check that the application starts on new hosts
@@ -28,6 +30,19 @@
         - not __probe.deployed
         - not ansible_check_mode
       tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]
+
+    # On a new host, the application may load only after the build commands, which the check has run.
+    - name: Copy the pauses that the broker has lost
+      celery_platform.stack._copy_pauses:
+        application: "{{ celery_app_name }}"
+        queues: "{{ __celery_app.queue_names }}"
+        pauses: "{{ __data_loss.pauses[celery_app_name] }}"
+        revision: "{{ 'next' if __celery_app_checked.new_revision | default(false) else 'current' }}"
+      when:
+        - celery_app_name in __data_loss.pauses | default({})
+        - inventory_hostname == __celery_app.first_host
+        - __celery_app_checked.new_revision | default(false) or __celery_app.deployed
+      tags: [always]
 
     - name: Run the deploy commands
       ansible.builtin.import_role:

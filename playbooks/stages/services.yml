@@ -1,5 +1,8 @@
 ---
 # The stages of a deploy from the switch to the new revision onwards. site.yml and operations/migrate.yml share them.
+- name: Check that the brokers have kept their data
+  import_playbook: data.yml
+
 - name: Start the application services
   import_playbook: celery.yml
 

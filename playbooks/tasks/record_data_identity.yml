@@ -6,6 +6,7 @@
     facts:
       deployment: "{{ __site_deployment.record | default({}) }}"
       groups: {redis: "{{ groups['redis'] | default([]) }}", rabbitmq: "{{ groups['rabbitmq'] | default([]) }}"}
+      places: "{{ __site.data_places }}"
       backed_up: "{{ __redis.backup_catalog.lost_data }}"
       restored: "{{ __data_restored | default({}) }}"
       accept: "{{ site_accept_data_loss | bool }}"
@@ -20,6 +21,7 @@
     redis: "{{ __redis.server if 'redis' in group_names else omit }}"
     rabbitmq: "{{ __rabbitmq.node if 'rabbitmq' in group_names else omit }}"
     assign: "{{ __data_plan.assign }}"
+    places: "{{ __data_plan.places }}"
   register: __data_assigned
   when: __data_plan.assign | select('in', __data_answer.live | default({})) | length > 0 and not ansible_check_mode
 

@@ -54,6 +54,7 @@ from ansible import context
 from ansible.plugins.callback.default import CallbackModule as Default
 from ansible.utils.color import ANSIBLE_COLOR
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.text import duration, printable
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import run_state
 
 #: Columns of a part's name.
 NAME_WIDTH = 52
@@ -195,6 +196,9 @@ class CallbackModule(Default):
         self._end_part()
         super().v2_playbook_on_stats(stats)
         if self._summary:
+            if (lost_data := run_state.read(run_state.LOST_DATA)) and not context.CLIARGS.get("check"):
+                self._failed = True
+                self._summary["failures"].append({"host": "", "task": "Check that the brokers have kept their data", "message": lost_data})
             hosts = {host: stats.summarize(host) for host in sorted(stats.processed)}
             if self._failed or self.get_option("summary") == "always":
                 outcome = {"succeeded": not self._failed, "changed": any(counts["changed"] for counts in hosts.values())}

@@ -64,6 +64,7 @@ class LookupModule(LookupBase):
             "recorded": catalog.recorded,
             "persistent": controller.outlives_job(directory, known),
             "lost_data": catalog.lost_data(),
+            "newest": catalog.newest(),
             "restore_file": file,
             "restore_refusal": catalog.refusal(file, str(options.get("origin", ""))),
         }

@@ -11,6 +11,11 @@ options:
   directory: {description: "The directory of the audit log, if a test has moved it. The record is then beside it.", type: str, default: ""}
   rabbitmq: {description: The name of this host's RabbitMQ node., type: str}
   assign: {description: "The IDs to store, by broker.", type: dict, default: {}}
+  places: {description: "The databases or vhosts in which to store each ID, by broker.", type: dict, default: {}}
+  as_deployed:
+    description: Whether to find the brokers in the settings of the host's own checks. A run has no model of a host that it excludes.
+    type: bool
+    default: false
   record: {description: The record to store., type: dict}
   history: {description: Whether to return the audit log., type: bool, default: false}
 extends_documentation_fragment: celery_platform.stack.redis_server.optional
@@ -18,7 +23,7 @@ author: Celery Platform
 """
 
 RETURN = r"""
-live: {description: "The ID in each broker of this host; empty if it has none. A Redis replica is left out.", returned: always, type: dict}
+live: {description: "For each broker of this host except a Redis replica, the ID by database or vhost.", returned: always, type: dict}
 record: {description: The host's record., returned: always, type: dict}
 runs: {description: The runs in the audit log., returned: always, type: list}
 can_encrypt: {description: Whether C(age) is installed., returned: always, type: bool}
@@ -27,14 +32,24 @@ can_encrypt: {description: Whether C(age) is installed., returned: always, type:
 import json
 import shutil
 from contextlib import suppress
+from pathlib import Path
+from typing import Any
 
 from ..module_utils.backups import data_identity
 from ..module_utils.host import audit_log
-from ..module_utils.host.deployment_record import MARKER
+from ..module_utils.host.checks_layout import SETTINGS
 from ..module_utils.host.systemd_units import replace_file
 from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.rabbitmq.cli import Rabbit, RabbitError, registered_names
-from ..module_utils.redis.client import SERVER, RedisError
+from ..module_utils.redis.client import SERVER, RedisError, connect
+
+
+def deployed_brokers() -> dict[str, Any]:
+    """Return the options `redis` and `rabbitmq` according to the host's own checks, if it has them."""
+    with suppress(OSError, ValueError, KeyError):
+        expected = json.loads(Path(SETTINGS).read_text())["expected"]
+        return {"redis": expected["servers"].get("redis"), "rabbitmq": expected.get("rabbitmq_node")}
+    return {}
 
 
 def main() -> None:
@@ -44,19 +59,26 @@ def main() -> None:
         "redis": SERVER | {"required": False},
         "rabbitmq": {"type": "str"},
         "assign": {"type": "dict", "default": {}},
+        "places": {"type": "dict", "default": {}},
+        "as_deployed": {"type": "bool", "default": False},
         "record": {"type": "dict"},
         "history": {"type": "bool", "default": False},
     }
     module = UnloggedModule(arguments, supports_check_mode=True)
     params, live = module.params, {}
-    path = (f"{params['directory']}.deployment" if params["directory"] else MARKER) + data_identity.RECORD_SUFFIX
-    assign = {} if module.check_mode else params["assign"]
+    if params["as_deployed"]:
+        params = params | deployed_brokers()
+    path = f"{params['directory']}.deployment{data_identity.RECORD_SUFFIX}" if params["directory"] else data_identity.RECORD
+    assign, places = {} if module.check_mode else params["assign"], params["places"]
     with suppress(OSError, RedisError):
-        if params["redis"] and (found := data_identity.in_redis(params["redis"], assign.get("redis", ""))) is not None:
-            live["redis"] = found
+        if params["redis"]:
+            found = data_identity.in_redis(connect(params["redis"]), assign.get("redis", ""), places.get("redis", ()))
+            if found is not None:
+                live["redis"] = found
     with suppress(RabbitError):
         if params["rabbitmq"] and shutil.which("rabbitmqctl") and registered_names():
-            live["rabbitmq"] = data_identity.in_rabbitmq(Rabbit(module, params["rabbitmq"]), assign.get("rabbitmq", ""))
+            rabbit = Rabbit(module, params["rabbitmq"])
+            live["rabbitmq"] = data_identity.in_rabbitmq(rabbit, assign.get("rabbitmq", ""), places.get("rabbitmq", ()))
     if params["record"] and not module.check_mode:
         replace_file(path, json.dumps(params["record"], indent=1, sort_keys=True) + "\n")
     runs = audit_log.Store(params["directory"] or audit_log.DIRECTORY).history_with_purges() if params["history"] else []

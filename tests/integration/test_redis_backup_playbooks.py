@@ -200,11 +200,15 @@ def test_backup_of_0_3_0_is_restored_by_default_and_never_pruned(site):
 
 @pytest.mark.slow
 def test_deploy_reports_a_loss_until_it_is_accepted(site):
-    # The last play of a deploy. With a skipped tag, it does not record the settings on this machine.
-    deploy = ("../stages/identity", "playbooks/record.yml", "--skip-tags=none")
-    site.redis.flushall()
+    deploy = ("../stages/identity", "playbooks/stages/data.yml")
+    assert "lost" not in site.run(*deploy)
+    site.redis.flushdb()
 
-    assert "Redis has lost its data" in site.run(*deploy)
+    with site.start(*deploy) as process:
+        errors = process.communicate()[1]
+    assert (process.returncode, errors.count("Redis has lost its data")) == (10, 1)
+    assert errors.splitlines()[-1].endswith(" restore")
+    assert "Redis has lost its data" in site.run(*deploy, "--check")
     assert "Redis has lost its data" in site.run("status", "--limit=app", fails=True, celery_app_name="shop")
     assert "lost" not in site.run(*deploy, site_accept_data_loss=True)
     assert "Saved the backup" in site.run("backup")

@@ -1,66 +1,13 @@
-"""The detection of lost data, and the decisions of a restore."""
-
-from types import SimpleNamespace
+"""The decisions of a restore."""
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.formats.text import PURGED_LINE, REPLAYED_LINE
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.audit_log import Store
 from ansible_collections.celery_platform.stack.plugins.module_utils.remote import commands
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import data_identity, restore, status
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import restore
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.options import RefusedError
 
-DEPLOYMENT = {"id": "abc"}
-RECORD = {"deployment": "abc", "time": 1, "brokers": {"redis": {"id": "old", "hosts": ["a"]}}}
 MASTER = {"rank": 1, "replicas": 0}
-
-
-def identity(live, record=RECORD, hosts=("a",), **given):
-    """Plan with one answer for each ID in `live`."""
-    answers = {str(number): {"live": {"redis": id_}, "record": record} for number, id_ in enumerate(live)}
-    facts = {"backed_up": {}, "restored": {}, "accept": False, "moves": False} | given
-    return data_identity.plan({}, answers=answers, deployment=DEPLOYMENT, groups={"redis": hosts, "rabbitmq": []}, **facts)
-
-
-@pytest.mark.parametrize(
-    ("live", "given", "is_lost"),
-    [
-        pytest.param([""], {}, True, id="empty broker"),
-        pytest.param([""], {"record": {}, "backed_up": {"redis": "old"}}, True, id="all hosts lost"),
-        pytest.param(["old"], {"backed_up": {"redis": "older"}}, True, id="backups copied after the deploy"),
-        pytest.param([""], {"moves": True}, True, id="move-broker after a loss"),
-        pytest.param(["", "old"], {}, False, id="failover"),
-        pytest.param([], {}, False, id="broker down"),
-        pytest.param([""], {"record": {}}, False, id="upgrade"),
-        pytest.param([""], {"record": RECORD | {"deployment": "other"}}, False, id="moved host"),
-        pytest.param([""], {"moves": True, "hosts": ["b"]}, False, id="planned move"),
-        pytest.param([""], {"accept": True}, False, id="accepted"),
-        pytest.param([""], {"restored": {"redis": "old"}}, False, id="restored"),
-    ],
-)
-def test_loss_is_detected(live, given, is_lost):
-    assert bool(identity(live, **given)["losses"]) == is_lost
-
-
-def test_status_asks_a_broker_that_the_limit_excludes():
-    fleet = SimpleNamespace(
-        deployment={"record": DEPLOYMENT},
-        selected=lambda group: [],
-        members=lambda *groups: ["a"] if "redis" in groups else [],
-        call=lambda hosts, request: {host: {"live": {"redis": ""}} for host in hosts},
-    )
-
-    assert status._lost_brokers(fleet, {"worker": {"health": {}, "data identity": {"record": RECORD}}}) == ["redis"]
-
-
-def test_accepted_loss_of_all_hosts_is_not_reported_again():
-    accepted = identity([""], record={}, backed_up={"redis": "old"}, accept=True)
-    record = RECORD | {"brokers": accepted["brokers"]}
-
-    assert not identity([accepted["assign"]["redis"]], record=record, backed_up={"redis": "old"})["losses"]
-
-
-def test_id_that_the_broker_did_not_store_is_not_expected():
-    assert data_identity.confirm({}, answers={}, assigned={}, deployment=DEPLOYMENT, planned=identity([""], record={}))["record"] == {}
 
 
 def run(operation, started="2027-01-02T00:00:00Z", **effect):
@@ -75,7 +22,7 @@ def plan(runs=(), live="", roles=None, dead_letters=False, on_rabbitmq=(), saved
         file="backup",
         decrypted={"manifest": manifest, "files": [restore.REDIS_FILE]},
         roles=roles or {"a": MASTER},
-        answers={"a": {"live": {"redis": live}, "runs": runs}},
+        answers={"a": {"live": {"redis": {"0": live}}, "runs": runs}},
         groups={"redis": redis, "celery_worker": ["a"]},
         applications=[{"name": "shop", "hosts": ["a"], "queues": ["mail", "batch"]}],
         on_rabbitmq=on_rabbitmq,

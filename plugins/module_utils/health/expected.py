@@ -17,7 +17,8 @@ class Expected:
     #: The argument `server` of the Redis modules, by kind: `redis`, `cache` or `sentinel`.
     servers: dict[str, dict[str, Any]] = field(default_factory=dict, repr=False)
     master_name: str = ""
-    #: The names of all nodes, if this machine runs RabbitMQ.
+    #: The name of this machine's node and those of all nodes, if it runs RabbitMQ.
+    rabbitmq_node: str = ""
     rabbitmq_nodes: list[str] = field(default_factory=list)
     #: The paths of `ca`, `certificate`, `key`, `client_certificate` and `client_key`; empty without TLS.
     pki: dict[str, str] = field(default_factory=dict)

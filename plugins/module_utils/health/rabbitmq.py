@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from .expected import Expected, Outcome
 from .findings import Finding
@@ -35,8 +35,8 @@ class Cluster:
     stopped_replicas: int
     #: The number of due messages that forwarding-watchdog.erl could not get forwarded.
     stalled: int
-    #: The ID of the cluster's data; empty if it has none.
-    data_id: str = ""
+    #: The ID of the data, by vhost.
+    data_ids: dict[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -103,7 +103,7 @@ def _check_cluster(expected: Expected, view: Cluster, outcome: Outcome) -> None:
         outcome.findings.append(stalled_countdowns(host, f"RabbitMQ on {host} does not forward its due tasks"))
         outcome.rows[ROW] = {"state": "stalled", "wrong": True} | outcome.rows[ROW]
     outcome.facts["rabbitmq"] = {"serves": len(view.running) > len(nodes) / 2, "replicated": not (view.at_risk or view.stopped_replicas)}
-    outcome.facts["rabbitmq"]["data_id"] = view.data_id
+    outcome.facts["rabbitmq"]["data_ids"] = view.data_ids
 
 
 def stalled_countdowns(host: str, text: str) -> Finding:

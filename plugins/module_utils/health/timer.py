@@ -16,7 +16,7 @@ from typing import Any
 from ..formats.receivers import Receiver
 from ..host.checks_layout import TEST_ANSWER, TEST_REQUEST
 from ..host.tls_handshake import client_context
-from . import rabbitmq, survey, units
+from . import lost_data, rabbitmq, survey, units
 from .expected import Expected, Outcome
 from .findings import Finding, distinct
 from .notifications import CONFIRMATIONS, Entry, Tracker
@@ -75,6 +75,10 @@ def _probes(settings: Settings) -> dict[str, survey.Probe]:
     probes: dict[str, survey.Probe] = {"services": partial(_check_units, expected), **survey.probes_of(expected, settings.release)}
     if url := expected.urls.get("rabbitmq"):
         probes["state of rabbitmq"] = partial(rabbitmq.check, expected, partial(rabbitmq.from_metrics, url))
+    if "redis" in expected.servers:
+        probes["data of redis"] = partial(lost_data.check_redis, expected)
+    if expected.rabbitmq_node:
+        probes["data of rabbitmq"] = partial(lost_data.check_rabbitmq, expected)
     return probes | {f"answer of {host}": partial(_check_monitor, expected, host, url) for host, url in settings.monitors.items()}
 
 

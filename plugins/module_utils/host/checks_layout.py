@@ -10,4 +10,6 @@ APT_SETTINGS = "/etc/apt/apt.conf.d/09celery-platform"
 #: The file in which root asks the next run for a test alert, and the answer's name in the service's runtime directory.
 TEST_REQUEST, TEST_ANSWER = "/run/celery-platform-checks.test", "test.json"
 RUNTIME = "/run/celery-platform-checks"
+#: The file in which root leaves the IDs of RabbitMQ's data for one run.
+RABBITMQ_IDS = f"{RUNTIME}.rabbitmq-ids"
 FILES = (SETTINGS, PROGRAM, STATE, TEXTFILE, APT_SETTINGS)

@@ -7,7 +7,6 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
-from ..backups.data_identity import RABBITMQ_PARAMETER
 from ..health import rabbitmq, redis
 from ..rabbitmq import programs
 from ..rabbitmq.cli import Rabbit, RabbitError
@@ -33,7 +32,7 @@ def read_node(module: AnsibleModule, node: str) -> rabbitmq.Node:
         raise ConnectionError("rabbitmqctl is not installed")
     try:
         # Each command starts an Erlang VM, so one program collects everything.
-        program = script(programs.READ_GLOBAL, programs.NODE_SUMMARY, DataId=RABBITMQ_PARAMETER)
+        program = script(programs.DATA_IDS, programs.NODES, programs.NODE_SUMMARY)
         summary = json.loads(query(Rabbit(module, node), program).splitlines()[0])
     except RabbitError as error:
         # rabbitmqctl prints an exception on the line after "Error:".

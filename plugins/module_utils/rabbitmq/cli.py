@@ -7,9 +7,11 @@ import re
 import socket
 import time
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from ansible.module_utils.basic import AnsibleModule
+# The hosts' timer imports this file without Ansible.
+if TYPE_CHECKING:
+    from ansible.module_utils.basic import AnsibleModule
 
 #: Seconds that a command may take.
 COMMAND_TIME = 60

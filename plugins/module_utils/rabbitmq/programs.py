@@ -98,16 +98,46 @@ EXCHANGE_CREATORS = r"""
  || {VHost, Name} <- Keys]
 """
 
-#: Defines Global, which returns the value of a global parameter; an empty binary if it is not set.
-READ_GLOBAL = r"""
-Global = fun(Key) -> case rabbit_runtime_parameters:value_global(binary_to_atom(Key)) of not_found -> <<>>; Found -> Found end end
+#: Defines DataIds(), which returns the ID of the data in each vhost that has one, and under `*` that of the whole cluster.
+#: A vhost's ID is stored as the user who declared an unbound exchange. All nodes have that field, but exported definitions lack it, so
+#: an empty cluster that imports them does not get the ID.
+DATA_IDS = r"""
+IdParameter = 'celery-platform-data-id',
+IdExchange = fun(VHost) -> rabbit_misc:r(VHost, exchange, <<"control:data-id">>) end,
+IdInVHost = fun(VHost) ->
+    case rabbit_exchange:lookup(IdExchange(VHost)) of
+        {ok, X} -> [Found || #{user := <<"data-id:", Found/binary>>} <- [element(tuple_size(X), X)]];
+        {error, not_found} -> [] end end,
+DataIds = fun() ->
+    InCluster = [{<<"*">>, Found} || Found <- [rabbit_runtime_parameters:value_global(IdParameter)], Found =/= not_found],
+    maps:from_list(InCluster ++ [{VHost, Found} || VHost <- rabbit_vhost:list_names(), Found <- IdInVHost(VHost)]) end
+"""
+
+#: Stores Id in those of VHosts that exist, and then for the whole cluster. Needs DATA_IDS.
+STORE_DATA_ID = r"""
+[begin
+    rabbit_exchange:delete(IdExchange(VHost), false, <<"celery-platform">>),
+    rabbit_exchange:declare(IdExchange(VHost), direct, true, false, true, [], <<"data-id:", Id/binary>>)
+ end || VHost <- VHosts, rabbit_vhost:exists(VHost), IdInVHost(VHost) =/= [Id]],
+ok = rabbit_runtime_parameters:set_global(IdParameter, Id, <<"celery-platform">>)
+"""
+
+#: Defines Nodes(New, Old), which calls a function that lists members. Later versions have renamed these functions.
+NODES = r"""
+Nodes = fun(New, Old) ->
+    apply(rabbit_nodes, case erlang:function_exported(rabbit_nodes, New, 0) of true -> New; false -> Old end, []) end
+"""
+
+#: Prints one line of JSON with the `ids` of the data and the number of `members`. The object is empty if RabbitMQ is stopped.
+#: Needs DATA_IDS and NODES.
+PRINT_DATA_IDS = r"""
+View = case rabbit:is_running() of true -> #{ids => DataIds(), members => length(Nodes(list_members, all))}; false -> #{} end,
+io:format("~s~n", [rabbit_json:encode(View)])
 """
 
 #: Prints one line of JSON with the fields of `Node` and `Cluster` in health/rabbitmq.py. The object is empty if RabbitMQ is stopped.
-#: Later versions have renamed the functions that list the members. Needs READ_GLOBAL, and the name of the data's ID in DataId.
+#: Needs DATA_IDS and NODES.
 NODE_SUMMARY = r"""
-Nodes = fun(New, Old) ->
-    apply(rabbit_nodes, case erlang:function_exported(rabbit_nodes, New, 0) of true -> New; false -> Old end, []) end,
 Summary = fun() ->
     Queues = rabbit_amqqueue:list(),
     Quorum = [Queue || Queue <- Queues, amqqueue:get_type(Queue) =:= rabbit_quorum_queue],
@@ -124,7 +154,7 @@ Summary = fun() ->
     at_risk => length([Queue || Queue <- Quorum, IsAtRisk(Replicas(Queue))]),
     stopped_replicas => length([Queue || Queue <- Quorum, lists:member(node(), Replicas(Queue)),
                                 {Server, _} <- [amqqueue:get_pid(Queue)], whereis(Server) =:= undefined]),
-    data_id => Global(DataId),
+    data_ids => DataIds(),
     stalled => persistent_term:get(celery_platform_stalled, 0),
     memory => case vm_memory_monitor:get_memory_use(ratio) of Ratio when is_number(Ratio) -> Ratio; _ -> 1 end,
     alarms => lists:usort([Resource || {{resource_limit, Resource, _}, _} <- rabbit_alarm:get_alarms()])} end,
@@ -290,13 +320,6 @@ Pass = fun(Last) -> maps:from_list([SaveQueue(Name, Queue, maps:get(Name, Last, 
 true = rabbit:is_running(),
 Pass(Pass(#{})),
 done
-"""
-
-#: Sets the global parameter Name to Value unless that is empty, and prints its value. Needs READ_GLOBAL.
-GLOBAL_PARAMETER = r"""
-Value =:= <<>> orelse (ok = rabbit_runtime_parameters:set_global(binary_to_atom(Name), Value, <<"celery-platform">>)) =:= ok,
-true = rabbit:is_running(),
-io:format("value ~s~n", [Global(Name)])
 """
 
 #: Prints a line `queue` for each task queue, and a line `message` for each message that was read. Fields are in base64.

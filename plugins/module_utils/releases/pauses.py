@@ -1,9 +1,9 @@
-"""Carries the pauses of queues from the current revision's broker to the next revision's, with commands that every release has."""
+"""Stores the pauses of queues in a new or emptied broker, with commands that every release has."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
@@ -31,7 +31,7 @@ def _pauses(module: AnsibleModule, application: str, revision: str) -> dict[str,
 
 
 def copy_pauses(module: AnsibleModule, application: str, queues: Collection[str], resume: bool) -> list[str]:
-    """Return the queues that this call has paused or resumed.
+    """Carry the pauses from the current revision's broker to the next revision's, and return the queues that were paused or resumed.
 
     Args:
         module: runs the commands.
@@ -48,8 +48,15 @@ def copy_pauses(module: AnsibleModule, application: str, queues: Collection[str]
         # The deploy may be the repair: the broker can be lost, or already have its new address.
         module.warn(f"The previous broker settings of {application} do not work, so no pause was copied: {error}")
         return []
+    return store_pauses(module, application, "next", pauses, queues, resume=resume)
+
+
+def store_pauses(
+    module: AnsibleModule, application: str, revision: str, pauses: Mapping[str, Any], queues: Collection[str], *, resume: bool
+) -> list[str]:
+    """Store pauses in a revision's broker. `copy_pauses` describes the other arguments, the result and the errors."""
     try:
-        stored = _pauses(module, application, "next")
+        stored = _pauses(module, application, revision)
     except ScriptError as error:
         raise ScriptError(f"The pauses in the new broker cannot be read: {error}") from None
     changed = []
@@ -61,7 +68,7 @@ def copy_pauses(module: AnsibleModule, application: str, queues: Collection[str]
         else:
             continue
         try:
-            _ask(module, application, "next", *action, "--json", "--", queue)
+            _ask(module, application, revision, *action, "--json", "--", queue)
         except ScriptError as error:
             raise ScriptError(f"Cannot {action[0]} the queue {queue} in the new broker: {error}") from None
         changed.append(queue)

@@ -125,6 +125,13 @@ class Catalog:
                 brokers = ["redis"]
         return dict(archive.manifest_of(newest).get("data") or dict.fromkeys(brokers, "unknown"))
 
+    def newest(self) -> dict[str, Any]:
+        """Return the `time` of the newest restorable backup, and its `pauses` by application; {} without a readable manifest."""
+        if not self.restorable or not (manifest := archive.manifest_of(self.restorable[0].path)):
+            return {}
+        pauses = {name: saved["pauses"] for name, saved in manifest.get("applications", {}).items()}
+        return {"time": manifest["time"], "pauses": pauses}
+
     def _predates_deployment(self, backup: Backup) -> bool:
         return self._deployment is None or backup.time <= self._deployment.created
 

@@ -9,7 +9,7 @@ from ...module_utils.formats.receivers import ALLOWED, Receiver
 from ...module_utils.health.applications import Threshold
 from ...module_utils.health.expected import Expected
 from ...module_utils.health.findings import CHECKS, RELAYED_ALERTS
-from ...module_utils.host.checks_layout import APT_SETTINGS, FILES, PROGRAM, RUNTIME, SETTINGS, STATE, TEXTFILE, TIMER
+from ...module_utils.host.checks_layout import APT_SETTINGS, FILES, PROGRAM, RABBITMQ_IDS, RUNTIME, SETTINGS, STATE, TEXTFILE, TIMER
 from ..queues import queue_list
 from ..syntax.addresses import endpoint, local_address
 from .inputs import Settings, as_number
@@ -21,6 +21,8 @@ LIBRARY = (
     *(f"host/{name}" for name in ("certificate_fields", "listeners", "ownership", "safe_paths", "service_health", "systemctl")),
     *(f"host/{name}" for name in ("checks_layout", "systemd_units", "text", "tls_handshake", "unit_files", "verified_files")),
     *(f"formats/{name}" for name in ("layout", "plain_layout", "receivers", "text")),
+    *(f"rabbitmq/{name}" for name in ("cli", "erlang", "programs", "queries")),
+    *("backups/data_identity", "host/deployment_record"),
     *("redis/client", "redis/contents", "redis/paging", "redis/__init__", "releases/service_state"),
 )
 #: The hosts of a group that check an application's work. The second reports while the workers of the first are down.
@@ -46,6 +48,7 @@ class HostChecks(Section):
     state = STATE
     textfile = TEXTFILE
     apt_settings = APT_SETTINGS
+    rabbitmq_ids = RABBITMQ_IDS
     allowed_webhooks = ALLOWED
 
     def _has(self, role: str) -> bool:
@@ -132,6 +135,7 @@ class HostChecks(Section):
             units=self.units,
             servers=servers,
             master_name=settings.text("redis_sentinel_master"),
+            rabbitmq_node=model.rabbitmq.node if self._has("rabbitmq") else "",
             rabbitmq_nodes=model.rabbitmq.nodes if self._has("rabbitmq") else [],
             pki={name: settings.text(f"pki_{name}_file") for name in files},
             renew_days=settings.number("pki_renew_days"),

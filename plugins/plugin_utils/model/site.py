@@ -36,6 +36,8 @@ ROLES: dict[str, tuple[str, ...] | None] = {
     "host_checks": ("redis", "redis_sentinel", "rabbitmq", *GROUPS, "celery_flower", "monitoring"),
     "firewall": ("all",),
 }
+#: The databases of the inventory's Redis that applications use by default.
+BROKER_DATABASE, RESULTS_DATABASE = "0", "1"
 #: The only roles of an alias. The others exist once per machine.
 APPLICATION_ROLES = ("celery_app", *GROUPS)
 #: The tags of roles that do not need the application's source.
@@ -211,6 +213,26 @@ class Site(Section):
     def rabbitmq_applications(self) -> list[str]:
         """The names of the applications whose broker is RabbitMQ."""
         return [one.name for one in self.applications if self.application_setting(one.name, "celery_broker") == "rabbitmq"]
+
+    def _uses_default(self, application: str, variable: str) -> bool:
+        return not any(self.settings.inputs.is_set(variable, host) for host in self.hosts_by_application.get(application, ()))
+
+    @derived
+    def broker_places(self) -> dict[str, tuple[str, str]]:
+        """The broker of each application, and its database or vhost there. An application with its own broker URL is left out."""
+        names = [one.name for one in self.applications if self._uses_default(one.name, "celery_app_broker_url")]
+        return {name: ("rabbitmq", name) if name in self.rabbitmq_applications else ("redis", BROKER_DATABASE) for name in names}
+
+    @derived
+    def data_places(self) -> dict[str, list[str]]:
+        """The databases or vhosts that hold tasks or results, by broker. Any other may be a cache, which its owner is free to empty."""
+        places = set(self.broker_places.values())
+        if any(self._uses_default(one.name, "celery_app_result_backend") for one in self.applications):
+            places.add(("redis", RESULTS_DATABASE))
+        for host in self.settings.group("redis")[:1]:
+            for user in self.settings.of_host(host, "redis_users") or ():
+                places.update(("redis", str(database)) for database in user.get("databases") or ())
+        return {broker: sorted(place for owner, place in places if owner == broker) for broker in ("redis", "rabbitmq")}
 
     @derived
     def backup_packages(self) -> list[str]:

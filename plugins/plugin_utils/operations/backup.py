@@ -6,9 +6,9 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from ...module_utils.backups.archive import REDIS_PART
+from ...module_utils.backups.data_identity import TITLES
 from ..commands import command
 from .backup_reports import backup_location, backup_name, backup_source, manifest_lines
-from .data_identity import TITLES
 from .options import RefusedError
 
 Facts = Mapping[str, Any]

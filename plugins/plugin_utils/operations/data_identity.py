@@ -1,38 +1,68 @@
 """Decides whether a broker has lost its data, from the results of the module `_data_identity` by host.
 
-The hosts' record has the `deployment`, the `time` of its last change, and for each of the `brokers` the `id` of its data and its `hosts`.
-After the loss of all hosts, a broker also has the ID in their last backup as its `predecessor`.
+The hosts' record has the `deployment`, the `time` of its last change, and for each of the `brokers` the `id` of its data, the `places`
+that have this ID, and its `hosts`. After the loss of all hosts, a broker also has the ID in their last backup as its `predecessor`.
 """
 
 from __future__ import annotations
 
 import secrets
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
+from ...module_utils.backups.data_identity import SERVER_PLACES, TITLES, places_of
 from ..commands import command
 
 Facts = Mapping[str, Any]
 Answers = Mapping[str, Facts]
 
-TITLES = {"redis": "Redis", "rabbitmq": "RabbitMQ"}
+
+def _newest(records: Iterable[Facts]) -> Facts:
+    return max(records, key=lambda record: record["time"], default={})
+
+
+def _records(answers: Answers) -> list[Facts]:
+    return [answer["record"] for answer in answers.values() if answer.get("record")]
 
 
 def _record(answers: Answers, deployment: Facts) -> Facts:
     """Return the newest record. A host that was down has an outdated record, and a host that was moved here has a foreign record."""
     ids = (deployment.get("id", ""), *deployment.get("former", ()))
-    records = [record for answer in answers.values() if (record := answer.get("record")) and record.get("deployment") in ids]
-    return max(records, key=lambda record: record["time"], default={})
+    return _newest(record for record in _records(answers) if record.get("deployment") in ids)
 
 
-def live_ids(answers: Answers, broker: str) -> list[str]:
-    """Return the ID of each server that has answered, or '' for a server without one. A former master may still claim its role."""
+def _servers(answers: Answers, broker: str) -> list[Mapping[str, str]]:
+    """Return the IDs by place of each server that has answered. A former master may still claim its role."""
     return [answer["live"][broker] for answer in answers.values() if broker in answer.get("live", {})]
 
 
-def _lost(answers: Answers, expected: Facts) -> list[str]:
-    return [broker for broker, entry in expected.items() if (live := live_ids(answers, broker)) and entry["id"] not in live]
+def _ids(answers: Answers, broker: str, places: Sequence[str]) -> list[str]:
+    """Return for each server the ID that all these places have, or ''."""
+    found = [{server.get(place, "") for place in places} for server in _servers(answers, broker)]
+    return [ids.pop() if len(ids) == 1 else "" for ids in found]
+
+
+def live_ids(answers: Answers, broker: str) -> list[str]:
+    """Return the ID of each server that has answered, or '' for a server that has lost it in any place."""
+    entry = _newest(_records(answers)).get("brokers", {}).get(broker, {})
+    return _ids(answers, broker, places_of(broker, entry))
+
+
+def kept_places(answers: Answers, broker: str, id_: str) -> set[str]:
+    """Return the databases or vhosts that have an ID."""
+    return {place for server in _servers(answers, broker) for place, found in server.items() if found == id_}
+
+
+def lost_places(answers: Answers, expected: Facts) -> dict[str, list[str]]:
+    """Return the places that lack their data, for each broker that answers and has any. `expected` has the entries of a record."""
+    lost = {}
+    for broker, entry in expected.items():
+        kept = kept_places(answers, broker, entry["id"])
+        missing = [place for place in places_of(broker, entry) if place not in kept]
+        if missing and _servers(answers, broker):
+            lost[broker] = missing
+    return lost
 
 
 def expected_data(answers: Answers, deployment: Facts) -> Facts:
@@ -42,7 +72,7 @@ def expected_data(answers: Answers, deployment: Facts) -> Facts:
 
 def lost_brokers(answers: Answers, deployment: Facts) -> list[str]:
     """Return the brokers that answer, but lack the data that the hosts expect."""
-    return _lost(answers, expected_data(answers, deployment))
+    return list(lost_places(answers, expected_data(answers, deployment)))
 
 
 def loss_text(broker: str) -> str:
@@ -59,54 +89,72 @@ def plan(
     answers: Answers,
     deployment: Facts,
     groups: Mapping[str, Sequence[str]],
+    places: Mapping[str, Sequence[str]],
     backed_up: Mapping[str, str],
     restored: Mapping[str, str],
     accept: bool,
     moves: bool,
 ) -> dict[str, Any]:
-    """Return the IDs to `assign` by broker, the `brokers` for the record, and a text for each of the `losses`.
+    """Decide which IDs the brokers get, and which the hosts expect.
 
     Args:
         answers: the results of `_data_identity`.
         deployment: the deployment's record.
         groups: the hosts of each broker.
+        places: the databases or vhosts that the inventory uses in each broker.
         backed_up: the IDs in the newest backup, if hosts that no longer exist took it.
         restored: the IDs in a backup that this run has restored. An ID is empty if the backup does not have it.
         accept: whether the operator accepts any loss.
         moves: whether the run moves the tasks to another broker.
+
+    Returns:
+        `assign` and `places`: the ID to store, and where, by broker.
+        `brokers`: the entries for the record.
+        `losses`: a text for each loss that remains.
+        `lost`: the places that have lost their data, by broker. It includes an accepted loss.
+        `silent`: the hosts of each recorded broker that has not answered.
     """
-    expected = dict(_record(answers, deployment).get("brokers", {}))
+    expected = dict(expected_data(answers, deployment))
     # The backups may reach this controller only after the new hosts were deployed.
     for broker, id_ in backed_up.items():
         if expected.get(broker, {}).get("predecessor") != id_:
-            expected[broker] = {"id": id_, "hosts": [], "predecessor": id_}
+            expected[broker] = {"id": id_, "hosts": [], "places": list(places[broker]), "predecessor": id_}
     brokers = {broker: dict(entry) for broker, entry in expected.items() if groups[broker]}
-    lost, assign, losses = _lost(answers, brokers), {}, []
+    lost, assign, losses = lost_places(answers, brokers), {}, []
+    silent = {broker: list(groups[broker]) for broker in brokers if not _servers(answers, broker)}
     for broker, hosts in groups.items():
-        if not (live := live_ids(answers, broker)):
+        if not _servers(answers, broker):
             continue
+        live = _ids(answers, broker, places_of(broker, brokers.get(broker, {})))
         entry = brokers.setdefault(broker, {"id": max(live) or secrets.token_hex(8), "hosts": []})
+        is_replaced = moves and entry["hosts"] and set(entry["hosts"]).isdisjoint(hosts)
+        entry["hosts"] = list(hosts)
         if broker in lost:
-            is_replaced = moves and entry["hosts"] and set(entry["hosts"]).isdisjoint(hosts)
-            if not (accept or is_replaced or broker in restored):
+            if is_replaced or broker in restored:
+                del lost[broker]
+            elif not accept:
                 losses.append(loss_text(broker))
                 continue
             entry["id"] = max(live) or secrets.token_hex(8)
-        entry["id"], entry["hosts"] = restored.get(broker) or entry["id"], list(hosts)
-        if entry["id"] not in live:
+        entry["id"], entry["places"] = restored.get(broker) or entry["id"], list(places[broker])
+        if entry["id"] not in _ids(answers, broker, [*places[broker], SERVER_PLACES[broker]]):
             assign[broker] = entry["id"]
-    return {"assign": assign, "brokers": brokers, "losses": losses}
+    return {"assign": assign, "places": places, "brokers": brokers, "losses": losses, "lost": lost, "silent": silent}
 
 
 def confirm(_: Facts, *, answers: Answers, assigned: Answers, deployment: Facts, planned: Facts) -> dict[str, Any]:
     """Return the `record` for the hosts, with the `ids` in it. It expects no ID that a broker has failed to store."""
     before, brokers, warnings = _record(answers, deployment), dict(planned["brokers"]), []
     for broker, id_ in planned["assign"].items():
-        if id_ not in live_ids(assigned, broker):
-            warnings.append(f"{TITLES[broker]} did not store the ID of its data. Repeat the command when it accepts writes.")
-            del brokers[broker]
-            if broker in before.get("brokers", {}):
-                brokers[broker] = before["brokers"][broker]
+        stored = kept_places(assigned, broker, id_)
+        if SERVER_PLACES[broker] in stored:
+            # The vhost of an application that is not deployed yet does not exist.
+            brokers[broker] = {**brokers[broker], "places": [place for place in brokers[broker]["places"] if place in stored]}
+            continue
+        warnings.append(f"{TITLES[broker]} did not store the ID of its data. Repeat the command when it accepts writes.")
+        del brokers[broker]
+        if broker in before.get("brokers", {}):
+            brokers[broker] = before["brokers"][broker]
     record = before
     if brokers != before.get("brokers", {}):
         record = {"deployment": deployment.get("id", ""), "time": max(time.time(), before.get("time", 0) + 1), "brokers": brokers}

@@ -171,8 +171,8 @@ def _identities(answers: Answers) -> dict[str, dict[str, Any]]:
     identities = {host: dict(results["data identity"]) for host, results in answers.items() if "data identity" in results}
     for host, identity in identities.items():
         node = answers[host]["health"].get("facts", {}).get("rabbitmq", {})
-        if "data_id" in node:
-            identity["live"] = {**identity.get("live", {}), "rabbitmq": node["data_id"]}
+        if "data_ids" in node:
+            identity["live"] = {**identity.get("live", {}), "rabbitmq": node["data_ids"]}
     return identities
 
 

@@ -33,7 +33,7 @@ CHECKS = {
     PLAYBOOKS / "preflight.yml",
     PLAYBOOKS / "operations/deployed.yml",
 }
-#: The callback is loaded. It writes BEGUN, CHANGED, RELEASES and OUTCOME, and acts on REFUSED and LOST.
+#: The callback is loaded. It writes BEGUN, CHANGED, RELEASES, LOST_DATA and OUTCOME, and acts on REFUSED and LOST.
 WATCHED = "watched"
 #: A task that may change a host has started under the lock.
 BEGUN = "begun"
@@ -43,6 +43,8 @@ CHANGED = "changed"
 OUTCOME = "outcome"
 #: The releases that the run has checked or started, separated by spaces.
 RELEASES = "releases"
+#: The last lines of a run that has found a broker without its data, until the callback has printed them.
+LOST_DATA = "lost-data"
 #: Another run holds the lock on a host.
 REFUSED = "refused"
 #: The run no longer holds the lock. The content is the error message.

@@ -193,6 +193,7 @@ tests:
       - {series: 'celery_host_finding{instance="data1", name="HostRebootPending"}', values: "1x400"}
       - {series: 'celery_host_finding{instance="data1", name="HostUpgradedInPlace"}', values: "1x400"}
       - {series: 'celery_host_finding{instance="app1", name="HostDrainedItself"}', values: "1x400"}
+      - {series: 'celery_host_finding{instance="data1", name="DataLost"}', values: "1x400"}
       - {series: 'celery_host_finding{instance="data2", name="HostRebootPending"}', values: "1x60"}
     alert_rule_test:
       - {eval_time: 10m, alertname: BrokerUpdatesPending, exp_alerts: []}
@@ -222,6 +223,15 @@ tests:
               summary: The operating system of data1 was upgraded in place
               description: Its services were deployed for the previous release, and may not start again.
               runbook_url: https://ops1/prometheus/user/runbooks/HostUpgradedInPlace.html
+      - {eval_time: 30s, alertname: DataLost, exp_alerts: []}
+      - eval_time: 2m
+        alertname: DataLost
+        exp_alerts:
+          - exp_labels: {instance: data1, severity: page}
+            exp_annotations:
+              summary: A broker on data1 has lost its data
+              description: Waiting tasks, pauses or results are gone, and no backup is taken. Run celery-stack restore.
+              runbook_url: https://ops1/prometheus/user/runbooks/DataLost.html
       - {eval_time: 4m, alertname: HostDrainedItself, exp_alerts: []}
       - eval_time: 10m
         alertname: HostDrainedItself

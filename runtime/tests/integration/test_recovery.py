@@ -168,5 +168,14 @@ def test_set_aside_tasks_of_0_10_0_become_dead_letters(
 
 
 @pytest.mark.slow
-def test_rabbitmq_stores_the_id_of_its_data(rabbit: Rabbit) -> None:
-    assert [data_identity.in_rabbitmq(rabbit, new) for new in ("", "abc", "")] == ["", "abc", "abc"]
+def test_id_of_the_data_is_lost_with_its_vhost(rabbit: Rabbit, tmp_path: Path) -> None:
+    rabbit("add_vhost", "identified")
+    assert data_identity.in_rabbitmq(rabbit) == {}
+    for new in ("abc", "def"):
+        assert data_identity.in_rabbitmq(rabbit, new, ["identified", "missing"]) == {"*": new, "identified": new}
+    rabbit("export_definitions", str(tmp_path / "definitions.json"))
+
+    rabbit("delete_vhost", "identified")
+    rabbit("import_definitions", str(tmp_path / "definitions.json"))
+
+    assert data_identity.in_rabbitmq(rabbit) == {"*": "def"}

@@ -17,6 +17,7 @@ from ..certificate_needs import address_on_host, presents_certificate
 from ..connections import CONNECTION_ORIGINS, Client, Connection, Server, broker_aliases
 from ..inputs import UndefinedError, unique
 from ..section import derived
+from ..site import BROKER_DATABASE, RESULTS_DATABASE
 
 
 @dataclass(frozen=True)
@@ -57,11 +58,11 @@ class Connections(Client):
 
     @derived
     def redis_broker(self) -> Server:
-        return self._redis("0")
+        return self._redis(BROKER_DATABASE)
 
     @derived
     def redis_backend(self) -> Server:
-        return self._redis("1")
+        return self._redis(RESULTS_DATABASE)
 
     @derived
     def rabbitmq_broker(self) -> Server:

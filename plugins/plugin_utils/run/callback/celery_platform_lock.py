@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import time
 from pathlib import Path
 from typing import Any
@@ -13,10 +14,14 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.scope import
 
 #: ansible-playbook's exit status for failed hosts.
 FAILED = 2
+#: The exit status of a run that has done all its work, but has found lost data. Ansible does not use it.
+DATA_LOST = 10
+#: The priority with which the callback `progress` lets a text through.
+OUTPUT = -3
 
 
 class CallbackModule(CallbackBase):
-    """Prints nothing unless the run has a problem with the lock, or fails after it has set the fact `__site_failure_note`."""
+    """Prints only problems with the lock, the fact `__site_lost_data`, and after a failure the fact `__site_failure_note`."""
 
     CALLBACK_VERSION = 2.0
     CALLBACK_TYPE = "aggregate"
@@ -68,18 +73,32 @@ class CallbackModule(CallbackBase):
         if result.task.action == "celery_platform.stack.celery_revision" and (release := result.result.get("release")):
             run_state.write(run_state.RELEASES, " ".join(dict.fromkeys([*run_state.read(run_state.RELEASES).split(), release])))
         if result.task.action == "ansible.builtin.set_fact":
-            self._failure_note = result.result.get("ansible_facts", {}).get("__site_failure_note", self._failure_note)
+            facts = result.result.get("ansible_facts", {})
+            self._failure_note = facts.get("__site_failure_note", self._failure_note)
+            if "__site_lost_data" in facts:
+                run_state.write(run_state.LOST_DATA, facts["__site_lost_data"])
 
     def v2_runner_on_failed(self, result: Any, ignore_errors: bool = False) -> None:
         """Treat a failure as a change."""
         run_state.write(run_state.CHANGED)
 
     def v2_playbook_on_stats(self, stats: Any) -> None:
-        """Note the outcome."""
+        """Note the outcome, and exit with DATA_LOST if that is the only fault."""
         failed, unreachable = any(stats.failures.values()), any(stats.dark.values())
         run_state.write(run_state.OUTCOME, "failed" if failed else "incomplete" if unreachable else "succeeded")
         if self._failure_note and (failed or unreachable):
             self._display.error(self._failure_note)
+        if not (report := run_state.read(run_state.LOST_DATA)):
+            return
+        # The callback `one_run` would print it again.
+        run_state.write(run_state.LOST_DATA)
+        if failed or unreachable:
+            self._display.error(f"{report.splitlines()[0]} Restore it after this command has succeeded.")
+            return
+        sys.stdout.flush()
+        self._display.display(f"\n{report}", stderr=True, caplevel=OUTPUT)
+        if not context.CLIARGS.get("check"):
+            raise SystemExit(DATA_LOST)
 
 
 def _is_selected(task: Any) -> bool:
