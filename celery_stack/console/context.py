@@ -47,9 +47,10 @@ def is_automatic() -> bool:
 
 
 def read(command: Command, max_age: float = math.inf) -> Reading:
-    """Return a reading for the page. The Refresh button renews it, whatever its age."""
+    """Return a reading for the page. `max_age`, in seconds, applies only while the page updates itself."""
     readings = console().readings
-    if request.headers.get("X-Refresh") == "manual" and not readings.peek(command).is_pending:
+    # The end of an action renews all readings.
+    if not (is_automatic() or readings.peek(command).is_pending or console().actions.running()):
         readings.expire(command)
     deadline = g.setdefault("deadline", time.monotonic() + PATIENCE)
     reading = readings.get(command, max_age, wait=deadline - time.monotonic())
@@ -62,9 +63,9 @@ def counts() -> Reading:
     return console().readings.get(totals(application()), POLL_SECONDS)
 
 
-def can_browse() -> bool:
-    """Return whether reading dead letters is known to have no effect. RabbitMQ delivers them, and makes other readers wait."""
-    return bool((data := counts().data) and data["broker"] == "redis")
+def on_redis(max_age: float) -> float:
+    """Return the maximum age of a list that is read only on request from RabbitMQ, where reading is slow or makes other readers wait."""
+    return max_age if (counts().data or {}).get("broker") == "redis" else math.inf
 
 
 def here(**changes: Any) -> str:

@@ -113,6 +113,8 @@ def revoke(verb: str) -> Response:
     effect = "is interrupted, and may leave its work half done" if terminate else "will not run"
     command = Command.of("revoke", id=id_, terminate=terminate, application=application())
     warning = f"The task {id_} {effect}. It cannot be replayed afterwards."
+    if "unfound" in request.args:
+        warning = f"No task with the ID {id_} was found, so the ID may be wrong. The revoke affects only a task with exactly this ID."
     back = url_for("pages.queue", name=request.args["queue"]) if "queue" in request.args else url_for("pages.task", id=id_)
     return _submit(Action(f"{verb.capitalize()} the task", command, back, warning, is_destructive=True))
 

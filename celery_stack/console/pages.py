@@ -15,7 +15,7 @@ from ...plugins.plugin_utils.operations import tasks_text
 from ...plugins.plugin_utils.paths import ROOT
 from . import chart, state
 from . import failures as selection
-from .context import application, can_browse, console, counts, filters, is_automatic, page, read
+from .context import application, console, counts, filters, on_redis, page, read
 from .forms import reason_problem
 from .readings import Command, Reading
 from .state import POLL_SECONDS, STATUS, dead_letters, totals
@@ -23,10 +23,9 @@ from .state import POLL_SECONDS, STATUS, dead_letters, totals
 pages = Blueprint("pages", __name__)
 PAGE_SIZE = 50
 RUNBOOKS = ROOT / "docs/runbooks"
-#: Seconds between two searches for a task, by its state. A search that finds the task in one of these states reads no dead letters.
-TASK_INTERVALS = {"running": 3, "reserved": 3, "queued": 10, "held": 10, "scheduled": 30}
-#: Seconds for which opening a page again shows the same answer about a task.
-REVISIT_SECONDS = 10
+#: Seconds between two searches for a task that is waiting, or could not be read.
+TASK_INTERVAL = 10
+ENDED = ("finished", "dead", "revoked", "unknown")
 #: Seconds between two checks of the hosts, by the latest verdict. A repair should show sooner than it would in a healthy deployment.
 STATUS_INTERVALS = {"healthy": 60, "warnings": 60, "problems": 15, "unknown": 15}
 TONES = {"healthy": "good", "ok": "good", "warnings": "warn", "warning": "warn", "unknown": "warn", "drained": ""}
@@ -38,11 +37,6 @@ def _paged(rows: Sequence[Any]) -> dict[str, Any]:
     last = max(1, math.ceil(len(rows) / PAGE_SIZE))
     number = min(max(1, request.args.get("page", 1, int)), last)
     return {"rows": rows[(number - 1) * PAGE_SIZE : number * PAGE_SIZE], "page": number, "pages": last}
-
-
-def _on_request(seconds: float) -> float:
-    """Return a maximum age that applies only when the operator opens the page."""
-    return math.inf if is_automatic() else seconds
 
 
 def _has_changed(letters: Reading) -> bool:
@@ -71,6 +65,9 @@ def overview() -> str:
     """Show the status and the queues."""
     queues, previous = read(totals(application()), POLL_SECONDS), console().readings.peek(STATUS).report.data
     status = read(STATUS, STATUS_INTERVALS[previous["verdict"] if previous else "unknown"])
+    for name in console().applications:
+        # Asking the workers is much cheaper than the status, which is renewed when their replies change.
+        console().readings.get(state.workers(name), POLL_SECONDS)
     # On RabbitMQ, only the status has the details of a pause and the number of delayed tasks.
     details = {queue["name"].removeprefix(f"{application()}: "): queue for queue in (status.data or {}).get("queues", ())}
     return page("overview", counts=queues, status=status, details=details, verdict=_verdict(status, queues), tones=TONES)
@@ -85,17 +82,21 @@ def queue() -> str:
         abort(404, f"This application has no queue {name}.")
 
     def backlog(subcommand: str, max_age: float) -> Reading:
-        return read(Command.of("backlog", subcommand, queue=name, application=application()), max_age)
+        return read(Command.of("backlog", subcommand, queue=name, application=application()), on_redis(max_age))
 
     # Counting by name reads every waiting task.
-    lists = {"names": backlog("count", 15), "aside": backlog("list", 15)} if can_browse() else {}
+    lists = {"names": backlog("count", 15), "waits": backlog("waits", 5)}
+    if (queues.data or {}).get("broker") == "redis":
+        lists["aside"] = backlog("list", 15)
     missing = [worker for worker in read(state.workers(application()), 15).report.extra.get("missing", ()) if name in worker["queues"]]
-    return page("queue", name=name, queue=own, counts=queues, waits=backlog("waits", 5), most=PAGE_SIZE, missing=missing, **lists)
+    return page("queue", name=name, queue=own, counts=queues, most=PAGE_SIZE, missing=missing, **lists)
 
 
 @pages.get("/queue/pause")
 def pause() -> str:
     """Show a pause that was refused, with its reason."""
+    if console().read_only:
+        abort(403, "This console was started with --read-only, so it cannot pause a queue.")
     reason = request.args.get("reason", "")
     return page("pause", queue=request.args["queue"], reason=reason, problem=reason_problem(reason))
 
@@ -106,19 +107,17 @@ def failures() -> str:
     command = dead_letters(application())
     previous = console().readings.peek(command)
     # A full store keeps its count while its content changes.
-    max_age: float = 60 if can_browse() else 600
-    if _has_changed(previous) or previous.report.problems:
+    max_age = on_redis(POLL_SECONDS if _has_changed(previous) else 60)
+    if previous.report.problems:
         max_age = POLL_SECONDS
     if console().actions.running():
         max_age = math.inf
-    elif not (can_browse() or previous.report.problems):
-        max_age = _on_request(max_age)
     reading = read(command, max_age)
     everything = reading.data["groups"] if reading.data else []
     groups = selection.select(everything, filters())
     queues = sorted({letter["queue"] for group in everything for letter in group["letters"]})
     shared = {"reading": reading, "filters": filters(), "queues": queues, "periods": selection.PERIODS}
-    shared["is_outdated"] = _has_changed(reading) and not can_browse()
+    shared["is_outdated"] = _has_changed(reading) and on_redis(0) > 0
     if "group" in filters() and groups:
         return page("group", group=groups[0], **shared, **_paged(groups[0]["letters"]))
     return page("failures", groups=groups, **shared, **_paged(groups))
@@ -130,12 +129,23 @@ def failure() -> str:
     flags = {"arguments": "arguments" in request.args}
     command = Command.of("dead-letters", "show", request.args["id"], flags=flags, application=application())
     previous = console().readings.peek(command)
-    reading = read(command, POLL_SECONDS if previous.report.problems and not _is_gone(previous) else _on_request(REVISIT_SECONDS))
+    reading = read(command, POLL_SECONDS if previous.report.problems and not _is_gone(previous) else math.inf)
     return page("failure", id=request.args["id"], reading=reading, is_gone=_is_gone(reading))
 
 
 def _is_gone(letter: Reading) -> bool:
     return any("There is no dead letter" in problem for problem in letter.report.problems)
+
+
+def _task_interval(task: dict[str, Any]) -> float:
+    """Return the seconds between two searches for a task."""
+    if task.get("state") in ("running", "reserved"):
+        return POLL_SECONDS
+    # A search can miss a task that moves, but its stored state then shows that it has not ended.
+    is_missed = task.get("state") == "unknown" and "result_state" in task
+    if task.get("state") in ENDED and not is_missed and "incomplete" not in task:
+        return math.inf
+    return TASK_INTERVAL
 
 
 @pages.get("/task")
@@ -151,9 +161,8 @@ def task() -> str:
     if request.args.get("action") in console().actions.running():
         return page("task", id=id_, reading=Reading(), task={})
     previous = console().readings.peek(command)
-    has_failed = previous.report.problems or "incomplete" in fields(previous)
-    interval = REVISIT_SECONDS if has_failed else TASK_INTERVALS.get(fields(previous).get("state", ""))
-    reading = read(command, interval or _on_request(REVISIT_SECONDS))
+    interval = TASK_INTERVAL if previous.report.problems else _task_interval(fields(previous))
+    reading = read(command, interval)
     return page("task", id=id_, reading=reading, task=fields(reading))
 
 

@@ -6,7 +6,7 @@ import logging
 import math
 import threading
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -78,13 +78,18 @@ class _Entry:
     rest: float = 0
 
 
+def _symptoms(report: Report) -> tuple[bool, list[str]]:
+    return bool(report.problems), [*report.warnings]
+
+
 class Readings:
     """The cache. Any thread may use it, and each command runs at most once at a time.
 
-    When one of the `probes` starts or stops failing, all other readings are outdated.
+    When a command among the `probes` starts or stops failing, or its warnings change, the commands that it maps to are outdated.
+    None stands for all commands other than the probes.
     """
 
-    def __init__(self, run: Run, probes: Collection[Command] = (), clock: Callable[[], float] = time.time) -> None:
+    def __init__(self, run: Run, probes: Mapping[Command, Collection[Command] | None] = {}, clock: Callable[[], float] = time.time) -> None:
         self._run, self._probes, self._clock = run, probes, clock
         self._entries: dict[Command, _Entry] = {}
         self._changed = threading.Condition()
@@ -123,8 +128,8 @@ class Readings:
             entry.is_running, entry.ended = False, self._clock()
             has_failed = bool(report.problems and not report.data)
             entry.rest = min(max(REST_FACTOR * (entry.ended - started), RETRY_SECONDS * has_failed), MAX_REST)
-            if command in self._probes and entry.reading.time and bool(report.problems) != bool(entry.reading.report.problems):
-                for other in self._entries.keys() - set(self._probes):
+            if command in self._probes and entry.reading.time and _symptoms(report) != _symptoms(entry.reading.report):
+                for other in self._probes[command] or self._entries.keys() - self._probes.keys():
                     self.expire(other)
             kept = entry.reading if has_failed else Reading(report.data, entry.ended)
             entry.reading = replace(kept, report=replace(report, output=""), is_pending=entry.is_expired)

@@ -57,7 +57,8 @@ class Console:
 
     def __init__(self, run: Run, environment: str, applications: Sequence[str], *, read_only: bool = False) -> None:
         self.environment, self.applications, self.read_only = environment, applications, read_only
-        self.readings = Readings(run, probes=[*map(totals, applications)])
+        # A missing worker is only a suspicion, because its host may be drained. The status decides.
+        self.readings = Readings(run, dict.fromkeys(map(totals, applications)) | dict.fromkeys(map(workers, applications), (STATUS,)))
         self.actions = Actions(run, self.readings.expire)
         #: By application and queue.
         self.series: dict[tuple[str, str], Series] = defaultdict(Series)

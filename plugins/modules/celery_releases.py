@@ -37,6 +37,10 @@ rollback:
   description: The unfinished rollback, with the names of its C(origin) and C(target) and whether it goes C(forward), or null.
   returned: always
   type: dict
+activations:
+  description: The Unix times of the host's latest switches to another revision, oldest first.
+  returned: always
+  type: list
 deployed:
   description: Whether the host has a current revision.
   returned: always
@@ -157,6 +161,7 @@ def work(module: AnsibleModule) -> dict[str, Any]:
         "releases": [release for release in known if release["state"] != "removed"],
         "removed": [release for release in known if release["state"] == "removed"],
         "rollback": asdict(history.rollback) if history.rollback else None,
+        "activations": history.activations,
     }
     if not module.params["choose"]:
         return result

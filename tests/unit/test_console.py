@@ -1,5 +1,6 @@
 """The console's guards, actions and cache, with recorded operations. molecule/default/tests/test_console.py uses a deployed host."""
 
+import html
 import re
 import threading
 import time
@@ -34,6 +35,7 @@ class Site:
         self.broker, self.groups, self.problems = broker, [group("mail", "2", "1")], []
         self.reads, self.changes, self.skipped = Counter(), [], 0
         self.status, self.answers = None, dict(answers)
+        self.task, self.silent = {"state": "finished"}, []
         self.may_end = threading.Event()
         self.may_end.set()
         self.console = state.Console(self.run, "production", ["shop", "blog"], **options)
@@ -57,10 +59,12 @@ class Site:
         } | self.answers
         if operation == "status" and self.status:
             return Report(self.status)
+        if not self.problems and operation == "workers":
+            return Report({application: {"workers": []}}, warnings=self.silent)
         if not self.problems and do[0] == "show":
             return Report({}, problems=["shop: Error: There is no dead letter 1."])
         if not self.problems and operation == "task":
-            return Report({"applications": {application: {"state": "finished"}}, "notes": [], "attempts": [], "log": []})
+            return Report({"applications": {application: self.task}, "notes": [], "attempts": [], "log": []})
         if self.problems or do[0] not in answers:
             return Report({}, problems=self.problems or ["no answer"], extra={"down": {"app2": "No route to host"}})
         return Report({application: answers[do[0]]})
@@ -315,6 +319,73 @@ def test_older_count_by_name_does_not_contradict_the_queue_s_total(waiting):
     assert ("No task is waiting" in site.get("/queue?name=default")) == (not waiting)
 
 
-@pytest.mark.parametrize("broker", ["redis", "rabbitmq"])
-def test_schedule_promises_a_list_of_countdowns_only_on_redis(broker):
-    assert ("on their queue's page" in Site(broker).get("/schedule")) == (broker == "redis")
+@pytest.mark.parametrize(("broker", "reads"), [("rabbitmq", 1), ("redis", 2)])
+def test_rabbitmq_s_tasks_are_read_only_on_request(broker, reads):
+    queue = {"name": "default", "waiting": 1, "held": 0, "scheduled": None, "oldest_seconds": None}
+    lists = {"count": {"tasks": []}, "waits": {"held": [], "scheduled": []}}
+    site = Site(answers={"totals": {"broker": broker, "queues": [queue], "dead_letters": 0}, **lists})
+    site.get("/queue?name=default")
+    site.pass_time(3600)
+
+    site.get("/queue?name=default", "automatic")
+
+    assert [site.reads[name] for name in lists] == [reads, reads]
+
+
+def test_reload_reads_the_dead_letters_again_although_their_count_is_unchanged():
+    site = Site("rabbitmq")
+    site.get("/failures")
+    site.groups = [group("report", "4", "3")]
+
+    assert "report" in site.get("/failures")
+
+
+def test_worker_that_stops_replying_renews_the_status():
+    site = Site()
+    site.status = {"verdict": "healthy", "summary": "Healthy.", "findings": [], "hosts": []}
+    site.get("/")
+    site.console.readings.get(state.workers("blog"), wait=60)
+    site.status = site.status | {"verdict": "problems", "summary": "NOT HEALTHY"}
+    site.pass_time(state.POLL_SECONDS)
+    assert "Healthy." in site.get("/", "automatic")
+    site.console.readings.get(state.workers("blog"), wait=60)
+
+    site.silent = ["celery@batch did not reply."]
+    site.pass_time(state.POLL_SECONDS)
+
+    wait_for("the new verdict", lambda: "NOT HEALTHY" in site.get("/", "automatic"), seconds=5, every=0.01)
+
+
+@pytest.mark.parametrize("waiting", ["queued", "scheduled", "held", "set-aside", "reserved", "running", "undetermined"])
+def test_task_s_page_follows_it_to_its_end(waiting):
+    site = Site("rabbitmq")
+    site.task = {"state": waiting}
+    site.get("/task?id=1")
+    site.task = {"state": "finished", "result_state": "SUCCESS"}
+    site.pass_time(11)
+
+    assert "Succeeded" in site.get("/task?id=1", "automatic")
+
+
+def test_revoke_of_an_unknown_id_warns_first():
+    site = Site("rabbitmq")
+    site.task = {"state": "unknown"}
+
+    form = html.unescape(re.search(r'action="([^"]*/task/revoke[^"]*)"', site.get("/task?id=1"))[1])
+
+    assert "the ID may be wrong" in site.get(site.post(form).location)
+    assert site.ended() == []
+
+
+def test_read_only_console_has_no_form_for_a_pause():
+    site = Site(read_only=True)
+
+    assert site.client.get(site.url("/queue/pause?queue=a")).status_code == 403
+
+
+def test_schedule_names_an_unavailable_broker():
+    site = Site()
+    site.problems = ["Connection refused"]
+    site.pass_time(100)
+
+    assert "The broker cannot be read" in site.get("/schedule")

@@ -137,9 +137,9 @@ def test_rollback_is_not_advised_if_it_would_break_another_task(repaired, advice
     assert findings_of(regressions=[BROKEN], repaired=repaired) == [("problem", advice)]
 
 
-def test_deploys_are_read_from_the_audit_log():
-    runs = [("deploy", 1, 2), ("pause", 3, 4), ("rollback", 5, None), ("drain", 7, 8), ("own.yml", 9, None)]
+def test_only_a_run_that_activated_a_revision_is_a_deploy():
+    runs = [("site.yml", 0, 1), ("deploy", 1, 2), ("periodic run", 3, 4), ("rollback", 5, None), ("drain", 7, 8), ("own.yml", 9, None)]
     at = "1970-01-01T00:00:0{}.000Z".format
     log = [{"id": name, "operation": name, "started": at(start), "ended": end and at(end)} for name, start, end in runs]
     fleet = SimpleNamespace(call=lambda hosts, _: {"one": {"runs": log}})
-    assert deploy_times(fleet, "one", 60) == [(1, 2), (5, 7), (9, 60)]
+    assert deploy_times(fleet, "one", [1.5, 6, 30], 60) == [(1, 2), (5, 7), (9, 60)]

@@ -5,15 +5,13 @@ from __future__ import annotations
 import json
 import uuid
 from collections.abc import Iterator
-from contextlib import suppress
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import run_record
-from selenium.common.exceptions import StaleElementReferenceException
 from selenium.webdriver.common.keys import Keys
 
 from support.browser import Browser
-from support.console import console
+from support.console import open_console, press, see
 from support.nodes import Node, wait_for
 
 pytestmark = pytest.mark.needs("chromium-driver")
@@ -32,11 +30,8 @@ for _ in range(2):
 
 @pytest.fixture(scope="module")
 def running(node: Node, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
-    with console(node.inventory) as url:
-        browser = Browser(tmp_path_factory.mktemp("browser"), url)
-        browser.resize(1200)
+    with open_console(node.inventory, tmp_path_factory.mktemp("browser")) as browser:
         yield browser
-        browser.close()
 
 
 @pytest.fixture
@@ -45,20 +40,8 @@ def browser(running: Browser) -> Iterator[Browser]:
     assert running.faults() == []
 
 
-def see(browser: Browser, selector: str, text: str = ""):
-    found = browser.shows(selector, text, seconds=45)
-    assert not browser.find("main img")
-    return found
-
-
-def press(browser: Browser, selector: str, text: str = "", keys: str = Keys.ENTER) -> None:
-    def pressed() -> bool:
-        with suppress(StaleElementReferenceException):
-            see(browser, selector, text).send_keys(keys)
-            return True
-        return False
-
-    wait_for(f"{selector} to take keys", pressed)
+def uses_rabbitmq(node: Node) -> bool:
+    return node.variables.get("celery_broker") == "rabbitmq"
 
 
 def see_after_refresh(browser: Browser, selector: str, text: str) -> None:
@@ -82,7 +65,7 @@ def test_failed_task_is_found_replayed_and_succeeds_and_markup_stays_text(browse
     node.write(f"/srv/{task}", "4.99")
     press(browser, "button", "Replay")
     see(browser, ".outcome.good", "1 replayed")
-    see_after_refresh(browser, "#state", "Succeeded")
+    see(browser, "#state", "Succeeded")
     see(browser, "#log", "FileNotFoundError")
     see(browser, "h1", "orders.tasks.load_prices")
     see(browser, "dl", "Queue")
@@ -96,6 +79,7 @@ def test_failed_task_is_found_replayed_and_succeeds_and_markup_stays_text(browse
     see_after_refresh(browser, "h1", "3 tasks in 2 groups")
     see(browser, "#groups a", MARKUP)
     press(browser, "#groups a", "decline_payment")
+    press(browser, "tbody [type=checkbox]")
     press(browser, "#letters a")
     see(browser, "[aria-label=Traceback]", f"CardDeclined: order {MARKUP}")
     assert not browser.find("[aria-label=Arguments]")
@@ -114,22 +98,74 @@ def test_failed_task_is_found_replayed_and_succeeds_and_markup_stays_text(browse
     see(browser, "#operations tr", "orders.tasks.decline_payment (2)")
 
 
-def test_flood_is_set_aside_and_brought_back_and_a_scheduled_task_is_cancelled(browser: Browser, node: Node) -> None:
+def test_scheduled_task_is_listed_and_cancelled(browser: Browser, node: Node) -> None:
+    name, task = f"later.{RUN}", f"later-{RUN}"
+    node.celery_python(f"app.send_task({name!r}, queue='batch', countdown=86_400, task_id={task!r})")
     browser.open("/")
     press(browser, "#queues a", "batch")
-    if node.variables.get("celery_broker") == "rabbitmq":
-        see(browser, "#unlisted", "cannot list")
+    see(browser, "#names", name)
+    see(browser, "#scheduled", "in 23 h")
+
+    press(browser, "#scheduled a", task)
+    see(browser, "#state", "Scheduled")
+    see(browser, "h1", name)
+    browser.open("/queue?name=batch")
+    press(browser, f"button[aria-label='Cancel: {task}']")
+    press(browser, "#confirm")
+
+    see(browser, ".outcome.good")
+    if uses_rabbitmq(node):
+        see(browser, "#scheduled .badge", "revoked")
+    wait_for("the count", lambda: name not in see(browser, "#names").text)
+    browser.open("/history")
+    see(browser, "#operations", f"{name} (1)")
+
+
+def test_mistyped_id_is_unknown(browser: Browser, node: Node) -> None:
+    typo = f"typo-{RUN}"
+    browser.open(f"/task?id={typo}")
+    see(browser, "#state", "Unknown")
+    if not uses_rabbitmq(node):
+        assert not browser.find(".verdict button")
         return
+    press(browser, "button", "Revoke this ID")
+    see(browser, "main", "the ID may be wrong")
+    press(browser, "#confirm")
+    see(browser, ".outcome.warn", "No task has this ID")
+    browser.open("/history")
+    assert "Tasks affected" not in see(browser, "#operations tr", typo).text
+
+
+def test_stopped_worker_changes_the_overview(browser: Browser, node: Node) -> None:
+    unit = "celery-orders-worker@batch"
+    browser.open("/")
+    see(browser, "#hosts")
+    node.host.check_output("systemctl stop %s", unit)
+    try:
+        see(browser, "#status .verdict.bad")
+        see(browser, "#status", "batch")
+        for path in ("/workers", "/queue?name=batch"):
+            browser.open(path)
+            see(browser, ".missing", "celery@batch")
+    finally:
+        node.host.check_output("systemctl start %s", unit)
+    wait_for("the worker", lambda: not browser.find(".missing"), seconds=60)
+
+
+def test_flood_is_counted_by_name_and_can_be_set_aside_on_redis(browser: Browser, node: Node) -> None:
     name = f"flood.{RUN}"
-    node.celery_python(f"for number in range(30): app.send_task({name!r}, queue='batch', countdown=900, task_id=f'{RUN}-{{number}}')")
+    node.celery_python(f"for number in range(29): app.send_task({name!r}, queue='batch', countdown=86_400)")
+    browser.open("/queue?name=batch")
+    assert "29" in see(browser, "#names tr", name).text.split()
+    if uses_rabbitmq(node):
+        assert not browser.find("#names button")
+        return
 
     def confirm(label: str, outcome: str) -> None:
         press(browser, f"button[aria-label='{label}']")
         press(browser, "#confirm")
         see(browser, ".outcome.good", outcome)
 
-    see_after_refresh(browser, "#names", name)
-    confirm(f"Cancel: {RUN}-0", "cancelled")
     # Otherwise a worker would take the tasks that are brought back.
     node.host.check_output("celery-exec celery-platform pause batch")
     try:
@@ -189,6 +225,8 @@ def test_task_in_a_paused_queue_is_counted_and_revoked(browser: Browser, node: N
         see(browser, f"{row} [data-label=Waiting]", "1")
         # The peak depends on the earlier tests, which share the console.
         see(browser, f"{row} .plot", "peak")
+        browser.open("/workers")
+        see(browser, ".badge.warn", "batch (paused)")
         press(browser, "body", keys="/")
         press(browser, "#search:focus", keys=task + Keys.ENTER)
         press(browser, "button", "Revoke the task")
@@ -224,7 +262,7 @@ def test_periodic_task_runs_now(browser: Browser) -> None:
     press(browser, "button[aria-label*=carts]", "Run now")
     press(browser, "#confirm")
     press(browser, ".outcome.good .id")
-    see_after_refresh(browser, "#state", "Succeeded")
+    see(browser, "#state", "Succeeded")
 
 
 @pytest.mark.slow
@@ -243,24 +281,11 @@ def test_only_ticked_tasks_are_deleted(browser: Browser, node: Node) -> None:
 
 
 @pytest.mark.slow
-def test_stopped_worker_is_shown_as_missing(browser: Browser, node: Node) -> None:
-    unit = "celery-orders-worker@batch"
-    node.host.check_output("systemctl stop %s", unit)
-    try:
-        for path in ("/workers", "/queue?name=batch"):
-            browser.open(path)
-            see(browser, ".missing", "celery@batch")
-    finally:
-        node.host.check_output("systemctl start %s", unit)
-    wait_for("the worker", lambda: not browser.find(".missing"), seconds=60)
-
-
-@pytest.mark.slow
 def test_pages_report_a_stopped_redis_and_recover(browser: Browser, node: Node) -> None:
     task = node.celery_python("result = app.send_task('orders.tasks.batch_import', [0]); result.get(60); print(result.id)")
     browser.open("/")
     see(browser, "#hosts")
-    if node.variables.get("celery_broker") == "rabbitmq":
+    if uses_rabbitmq(node):
         return
     node.host.check_output("systemctl stop redis-server")
     try:

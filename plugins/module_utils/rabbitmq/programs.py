@@ -251,11 +251,12 @@ Unforwarded = fun(Queue) ->
 #: Visit, 0), which calls a function with each of these messages that is still in the queue. Nothing is delivered.
 #: RabbitMQ's own counts are not used: they are 0 for a queue that answers late. Indexes fails without a leader, and for an unknown layout.
 #: Each page has a process and a reader of its own on the leader's node, because a reader goes stale when the log moves to new files.
+#: TakenAndReady(Server) separates the messages that have been delivered. Patience: the milliseconds to wait for a leader.
 READ_QUEUE = r"""
 Drain = fun Drain(Messages, Taken) ->
-    case rabbit_fifo_q:out(Messages) of empty -> lists:reverse(Taken); {First, Others} -> Drain(Others, [First | Taken]) end end,
-Indexes = fun(Server) ->
-    {ok, Machine, _} = ra:consistent_query(Server, fun(Machine) -> Machine end, 60000),
+    case rabbit_fifo_q:out(Messages) of empty -> lists:reverse(Taken); {Head, Tail} -> Drain(Tail, [Head | Taken]) end end,
+TakenAndReady = fun(Server) ->
+    {ok, Machine, _} = ra:consistent_query(Server, fun(Machine) -> Machine end, Patience),
     Enqueued = case element(3, Machine) of
         Messages when element(1, Messages) =:= rabbit_fifo_q -> Drain(Messages, []);
         Messages -> lqueue:to_list(Messages) end,
@@ -265,7 +266,8 @@ Indexes = fun(Server) ->
     Taken = lists:usort(Keys(element(8, Machine)) ++ Keys(element(4, element(12, Machine)))) -- Ready,
     Total = rabbit_fifo:query_messages_total(Machine),
     Total = length(Taken) + length(Ready),
-    Taken ++ Ready end,
+    {Taken, Ready} end,
+Indexes = fun(Server) -> {Taken, Ready} = TakenAndReady(Server), Taken ++ Ready end,
 IsMessage = fun(Field) -> is_tuple(Field) andalso lists:member(element(1, Field), [mc, basic_message]) end,
 ReadPage = fun
     ReadPage(Reader, [Index | Later] = Unread, Visit) ->
@@ -293,18 +295,23 @@ ReadAll = fun
         end end
 """
 
-#: Prints a line `queue` for each queue of VHost that holds tasks, and a line `message` for each of its messages. Needs PEEK and READ_QUEUE.
-#: The order is First, the lanes, Names, and any other queue that an exchange is named after. With OnlyIDs, messages have no content.
-#: A second pass reads the messages that have arrived meanwhile, because a task can move into a queue that has been read.
+#: Defines Lookup(Name), a list with that queue of VHost if it exists, and AllNames(), the names of the queues that hold tasks.
+#: The order is First, the lanes, Names, and any other queue that an exchange is named after.
 #: LanePattern, ExchangePrefix: the names of the lanes, and the start of the names of those exchanges. Ignored: queues without tasks.
-SAVE_TASKS = r"""
+TASK_QUEUES = r"""
 Lookup = fun(Name) -> case rabbit_amqqueue:lookup(rabbit_misc:r(VHost, queue, Name)) of {ok, Found} -> [Found]; _ -> [] end end,
 HasExchange = fun(Name) ->
     element(1, rabbit_exchange:lookup(rabbit_misc:r(VHost, exchange, <<ExchangePrefix/binary, Name/binary>>))) =:= ok end,
 AllNames = fun() ->
     Others = lists:sort([element(4, amqqueue:get_name(Queue)) || Queue <- rabbit_amqqueue:list(VHost)]) -- (First ++ Names ++ Ignored),
     {Lanes, Unlisted} = lists:partition(fun(Name) -> re:run(Name, LanePattern) =/= nomatch end, Others),
-    First ++ Lanes ++ Names ++ lists:filter(HasExchange, Unlisted) end,
+    First ++ Lanes ++ Names ++ lists:filter(HasExchange, Unlisted) end
+"""
+
+#: Prints a line `queue` for each queue that holds tasks, and a line `message` for each of its messages. With OnlyIDs, they have no content.
+#: A second pass reads the messages that have arrived meanwhile, because a task can move into a queue that has been read.
+#: Needs PEEK, READ_QUEUE and TASK_QUEUES.
+SAVE_TASKS = r"""
 Save = fun(Name, Message) ->
     {Key, Properties, Headers, Body} = Decode(Message),
     ID = case lists:keyfind(<<"id">>, 1, Headers) of {_, _, Value} when is_binary(Value) -> Value; _ -> <<>> end,
@@ -319,6 +326,33 @@ SaveQueue = fun(Name, Queue, After) ->
 Pass = fun(Last) -> maps:from_list([SaveQueue(Name, Queue, maps:get(Name, Last, 0)) || Name <- AllNames(), Queue <- Lookup(Name)]) end,
 true = rabbit:is_running(),
 Pass(Pass(#{})),
+done
+"""
+
+#: Prints a line `queue` for each queue that holds tasks, a line `ready` or `taken` for each of its messages, with only the headers in Kept,
+#: and a line `unread` with the number of its other messages. It reads Most messages from the queues in First, and Most from the others.
+#: OnlyQueue and OnlyID select a task queue with its lanes, and a task, unless they are empty. Needs PEEK, READ_QUEUE and TASK_QUEUES.
+LIST_TASKS = r"""
+IsSelected = fun(Name) ->
+    lists:member(OnlyQueue, [<<>>, Name]) orelse re:run(Name, LanePattern, [{capture, [1], binary}]) =:= {match, [OnlyQueue]} end,
+Show = fun(Tag, Name) -> fun(Message) ->
+    {Key, Properties, Headers, _} = Decode(Message),
+    ID = case lists:keyfind(<<"id">>, 1, Headers) of {_, _, Value} -> Value; false -> element(7, Properties) end,
+    Brief = setelement(4, Properties, lists:foldl(fun(Header, Found) ->
+        case lists:keyfind(Header, 1, Headers) of false -> Found; Entry -> [Entry | Found] end end, [], Kept)),
+    lists:member(OnlyID, [<<>>, ID]) andalso Print(Tag, [Name, Key, rabbit_framing_amqp_0_9_1:encode_properties(Brief)]) end end,
+ListQueue = fun({Name, Queue}, Room) ->
+    Print("queue", [Name]),
+    Server = amqqueue:get_pid(Queue),
+    {Taken, Ready} = TakenAndReady(Server),
+    Listed = lists:sublist(Ready, Room),
+    ReadAll(Server, Taken, Show("taken", Name), 0),
+    ReadAll(Server, Listed, Show("ready", Name), 0),
+    Print("unread", [Name, integer_to_binary(length(Ready) - length(Listed))]),
+    Room - length(Listed) end,
+true = rabbit:is_running(),
+[lists:foldl(ListQueue, Most, [{Name, Queue} || Name <- Part, Queue <- Lookup(Name)])
+ || Part <- [First, lists:filter(IsSelected, AllNames() -- First)]],
 done
 """
 

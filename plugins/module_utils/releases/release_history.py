@@ -23,6 +23,8 @@ from .revisions import PREVIOUS, RELEASE, has_started
 HISTORY_FILE = ".history.json"
 #: The number of removed releases whose records are kept.
 REMOVED_RECORDS = 30
+#: The number of activations whose times are kept.
+KEPT_ACTIVATIONS = 50
 
 FAILED_BUILD = "failed to build"
 FAILED_CHECK = "failed its check"
@@ -101,6 +103,8 @@ class History:
         self.untested = ""
         #: The digests of the last deploy's commands; None if an earlier version made that deploy.
         self.commands: list[str] | None = None
+        #: The Unix times at which the host switched to another revision, oldest first.
+        self.activations: list[float] = []
         known = os.path.exists(self._file)
         if known:
             self._load()
@@ -134,6 +138,8 @@ class History:
     def begin(self, name: str, new_revision: bool, direction: str | None) -> None:
         """Record the intent to switch to a release. `direction` is "back" or "forward" for a rollback, and None for a deploy."""
         current = self.current
+        if new_revision:
+            self.activations = [*self.activations, time.time()][-KEPT_ACTIVATIONS:]
         if direction and not (self.rollback and name == current == self.rollback.target):
             self.rollback = Rollback(current, name, direction == "forward")
         if name and name != current:
@@ -179,6 +185,7 @@ class History:
             "keep": self.keep,
             "untested": self.untested,
             "commands": self.commands,
+            "activations": self.activations,
             "rollback": asdict(self.rollback) if self.rollback else None,
             "releases": {name: asdict(record) for name, record in self.records.items()},
         }
@@ -196,6 +203,7 @@ class History:
                 data = json.load(file)
             self.stack, self.keep, self.untested = list(data["stack"]), data["keep"], data["untested"]
             self.commands = data.get("commands")
+            self.activations = list(data.get("activations", ()))
             self.records = {name: Record(**record) for name, record in data["releases"].items()}
             self.rollback = Rollback(**data["rollback"]) if data["rollback"] else None
         except (ValueError, LookupError, TypeError, AttributeError) as error:

@@ -20,6 +20,8 @@ from ..formats.text import PURGED_LINE, REPLAYED_LINE, TASKS_LINE
 from ..host.audit_log import Store
 
 CHUNK = 65536
+#: The line in the JSON output of a `celery-platform` command that had nothing to change, such as a second pause.
+UNCHANGED = re.compile(r'^  "changed": false,?$', re.MULTILINE)
 #: The effect that each of these lines reports.
 EFFECT_LINES = {PURGED_LINE: "purged", REPLAYED_LINE: "replayed"}
 Result = dict[str, Any]
@@ -55,6 +57,8 @@ def _recorded(audit: dict[str, Any] | None) -> Iterator[Result]:
     if audit and result["rc"] and "unknown_error" in audit and audit["unknown_error"] in result.get("stderr", ""):
         outcome = "unknown"
     if audit and audit.get("may_lack_letters") and has_none_of_the_letters(result):
+        outcome = "skipped"
+    if outcome == "succeeded" and audit and "unknown_error" in audit and UNCHANGED.search(result.get("stdout", "")):
         outcome = "skipped"
     tasks = [line for line in result.get("stderr", "").splitlines() if line.startswith(TASKS_LINE)]
     details = {"details": f"{audit['record'].get('details', '')}. {tasks[-1]}"} if audit and tasks else {}

@@ -6,7 +6,7 @@ import base64
 import itertools
 import json
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -26,7 +26,7 @@ class Batch:
         self.is_open = True
         self._connection, self._program = connection, ["celery-exec", "--application", application, "celery-platform"]
         self._lock, self._ids, self._lines = threading.Lock(), itertools.count(), Lines()
-        self._pending: dict[int, tuple[Sequence[str], Running]] = {}
+        self._pending: dict[int, tuple[Call, Running]] = {}
         arguments = {"argv": [*self._program, "batch"], "audit": None, "application": application}
         self._process = connection.submit(Call("pipe", arguments), self._receive)
         self._process.add_done_callback(self._ended)
@@ -35,14 +35,15 @@ class Batch:
         timer.start()
 
     def submit(self, call: Call) -> Running:
-        """Start a call of `run` whose command is the application's `celery-platform`."""
+        """Start a call of `run` whose command is the application's `celery-platform`. Its `input` is a listing of RabbitMQ's tasks."""
         argv = call.arguments["argv"]
+        request = {"arguments": argv[argv.index(self._program[0]) + len(self._program) :], "listing": call.arguments.get("input", "")}
         with self._lock:
             if not self.is_open:
                 return self._connection.submit(call)
             id_, running = next(self._ids), Running(self._process.send, None)
-            self._pending[id_] = argv, running
-            line = json.dumps({"id": id_, "arguments": argv[len(self._program) :]}) + "\n"
+            self._pending[id_] = call, running
+            line = json.dumps({"id": id_, **request}) + "\n"
             self._process.send({"input": base64.b64encode(line.encode()).decode()})
         return running
 
@@ -67,8 +68,8 @@ class Batch:
         """Run the unanswered commands one by one, which also serves releases without `batch`, and reports why the process has ended."""
         with self._lock:
             self.is_open, unanswered, self._pending = False, self._pending, {}
-        for argv, running in unanswered.values():
-            self._repeat(argv, running)
+        for call, running in unanswered.values():
+            self._repeat(call, running)
 
-    def _repeat(self, argv: Sequence[str], running: Running) -> None:
-        self._connection.submit(Call("run", {"argv": argv})).add_done_callback(lambda done: running.set_result(done.result()))
+    def _repeat(self, call: Call, running: Running) -> None:
+        self._connection.submit(call).add_done_callback(lambda done: running.set_result(done.result()))

@@ -13,7 +13,6 @@ from typing import Any
 from ...module_utils.host.audit_log import Record, cleaned, latest
 from ...module_utils.host.text import table
 from .fleet import Call, Fleet, Report, skipped
-from .registry import OPERATIONS
 
 #: The number of runs that are searched for deploys.
 RECENT_RUNS = 200
@@ -29,17 +28,16 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
     return replace(skipped(results), data=runs, output=output if logs else "")
 
 
-def deploy_times(fleet: Fleet, host: str, now: float) -> list[tuple[float, float]]:
-    """Return the Unix times at which the deploys and rollbacks in a host's audit log started and ended. A team's own playbooks count."""
+def deploy_times(fleet: Fleet, host: str, activations: Sequence[float], now: float) -> list[tuple[float, float]]:
+    """Return the start and the end of each run in a host's audit log during which a host activated a revision. Times are Unix times."""
     result = fleet.call([host], lambda one: Call("history", {"directory": one.audit_directory, "count": RECENT_RUNS}))[host]
-    runs, others, times = merged_history({host: result.get("runs", [])}, RECENT_RUNS), OPERATIONS.keys() - {"deploy", "rollback"}, []
+    runs, times = merged_history({host: result.get("runs", [])}, RECENT_RUNS), []
     for run, following in zip_longest(runs, runs[1:], fillvalue={"started": ""}):
         # A run that was killed has no end.
         ended = run["ended"] or following["started"]
-        if not others.issuperset(run["operation"].split(", ")):
-            with suppress(ValueError):
-                times.append((_seconds(run["started"]), _seconds(ended) if ended else now))
-    return times
+        with suppress(ValueError):
+            times.append((_seconds(run["started"]), _seconds(ended) if ended else now))
+    return [(start, end) for start, end in times if any(start <= activation <= end for activation in activations)]
 
 
 def _seconds(time: str) -> float:

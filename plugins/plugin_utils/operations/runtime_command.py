@@ -4,16 +4,20 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
+from ...module_utils.formats.text import LISTING_VARIABLE
 from ..model.section import as_data
 from ..run import run_record
-from . import on_call, workers
+from . import on_call, rabbitmq_listing, workers
 from .fleet import Call, Fleet, Host, Report, Result, error_of
 from .options import RefusedError
 
 #: The start of the error of `celery-platform` for a write that may still take effect.
 OUTCOME_UNKNOWN = "Error: The outcome is unknown"
+#: The commands that use a listing of RabbitMQ's tasks.
+LISTING_COMMANDS = ("backlog count", "backlog waits", "revoke")
 
 
 def in_application(host: Host, *words: str) -> list[str]:
@@ -59,6 +63,16 @@ def command(fleet: Fleet, host: Host, plan: Mapping[str, Any], *program: str) ->
     return Call("run", arguments, reads="" if plan["changes"] else host.application)
 
 
+def with_listing(fleet: Fleet, host: Host, plan: Mapping[str, Any], listings: Mapping[str, str]) -> Call:
+    """Return the call of `celery-platform`, with the listing of the host's application if there is one."""
+    call = command(fleet, host, plan, "celery-platform")
+    if host.application not in listings:
+        return call
+    # Unlike an option, a variable does not stop a release that cannot read the listing.
+    argv = ["env", f"{LISTING_VARIABLE}=yes", *call.arguments["argv"]]
+    return replace(call, arguments={**call.arguments, "argv": argv, "input": listings[host.application]})
+
+
 def unrecorded(results: Mapping[str, Result]) -> list[str]:
     """Return a warning for each host that could not write its audit log."""
     reasons = {host: error_of({"msg": result["unrecorded"]}) for host, result in results.items() if "unrecorded" in result}
@@ -68,10 +82,13 @@ def unrecorded(results: Mapping[str, Result]) -> list[str]:
 def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
     """Run the `celery-platform` command once for each application. Only the format `json` yields data."""
     plan, applications = prepare(fleet, options)
-    results = fleet.call(applications, lambda host: command(fleet, host, plan, "celery-platform"))
+    listed = [*applications.values()] if plan["name"] in LISTING_COMMANDS else []
+    listings, warnings = rabbitmq_listing.read(fleet, listed, options.get("queue") or "", options.get("id") or "")
+    results = fleet.call(applications, lambda host: with_listing(fleet, host, plan, listings))
     report = on_call.report({applications[host]: result for host, result in results.items()}, plan)
     data = json.loads(report["output"] or "{}") if plan["json"] else None
-    warnings, extra = unrecorded(results), {"counted": report["counted"]}
+    warnings += unrecorded(results)
+    extra = {"counted": report["counted"]}
     if fleet.operation.name == "workers":
         answers = {applications[host]: result for host, result in results.items() if result.get("rc") == 0}
         extra["missing"] = [worker for application, result in answers.items() for worker in workers.missing(fleet, application, result)]

@@ -58,7 +58,8 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
     for name, host in ((reader["application"], reader["host"]) for reader in readers):
         result = answers[host]["queues"] if host in second else outage(fleet.down.get(host, "no worker host is reachable"))
         # Only a task that keeps failing is worth a look at the audit log.
-        deploys = history.deploy_times(fleet, host, now) if '"last_success"' in (result.get("stdout") or "") else []
+        is_failing = '"last_success"' in (result.get("stdout") or "")
+        deploys = history.deploy_times(fleet, host, _activations(fleet, name, answers), now) if is_failing else []
         rows, found = replace(expectations.application(name), deploys=deploys).check(result, now)
         queues += rows
         findings += [*found, *_misplaced_companions(fleet, name, answers)]
@@ -174,6 +175,11 @@ def _identities(answers: Answers) -> dict[str, dict[str, Any]]:
         if "data_ids" in node:
             identity["live"] = {**identity.get("live", {}), "rabbitmq": node["data_ids"]}
     return identities
+
+
+def _activations(fleet: Fleet, application: str, answers: Answers) -> list[float]:
+    own = {host: results for host, results in answers.items() if "releases" in results and fleet.host(host).application == application}
+    return _all(own, "releases", "activations")
 
 
 def _lacks_tasks(fleet: Fleet, host: str, answer: Mapping[str, Any]) -> bool:

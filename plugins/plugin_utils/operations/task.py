@@ -5,10 +5,11 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 from ...module_utils.host.text import aligned, one_line
-from . import logs, on_call, runtime_command
+from . import logs, on_call, rabbitmq_listing, runtime_command
 from .fleet import Call, Fleet, Host, Report, outage
 
 #: The log entries that are shown.
@@ -34,7 +35,14 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
         return answers[host][call] if host in answers else outage(fleet.down.get(host, "excluded by --limit"))
 
     journals = {host: result(host, "journal") for host in logs.hosts_of(fleet, options["application"])}
-    return report(options, results={name: result(host, "state") for host, name in applications.items()}, plan=plan, journals=journals)
+    results = {name: result(host, "state") for host, name in applications.items()}
+    # Reading RabbitMQ's queues is slow, and needless for a task that is running or has ended.
+    undetermined = [name for name, found in results.items() if (on_call.document(found) or {}).get("state") == "undetermined"]
+    listings, warnings = rabbitmq_listing.read(fleet, undetermined, id=options["id"])
+    listed = [host for host, name in applications.items() if name in listings]
+    for host, found in fleet.call(listed, lambda host: runtime_command.with_listing(fleet, host, plan, listings)).items():
+        results[applications[host]] = found
+    return replace(report(options, results=results, plan=plan, journals=journals), warnings=warnings)
 
 
 def _pattern(id: str) -> str:

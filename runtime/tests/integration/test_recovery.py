@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 import json
-import os
-import subprocess
 from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import amqp
@@ -19,8 +16,11 @@ from kombu import Connection
 
 from celery_platform._core.layout import OLD_SET_ASIDE_QUEUE
 from celery_platform._legacy.set_aside import ORIGIN_HEADER
+from support.node_control import rabbit
 from support.shop import SHOP
 from support.sites import Site, cli, wait_for
+
+__all__ = ["rabbit"]
 
 SEND = """
 from celery_platform.worker import app
@@ -31,20 +31,6 @@ app.send_task("works", task_id="waiting", priority=5)
 app.send_task("works", task_id="waiting", priority=5)
 app.control.revoke("revoked")
 """
-
-
-@pytest.fixture
-def rabbit(rabbitmq_node: tuple[str, Callable[..., str]], monkeypatch: pytest.MonkeyPatch) -> Rabbit:
-    """Return the tests' node, as the modules reach it."""
-    control = rabbitmq_node[1]
-    monkeypatch.setenv("HOME", control("eval", 'os:getenv("HOME").').strip('"'))
-    monkeypatch.setenv("PATH", f"/usr/lib/rabbitmq/bin:{os.environ['PATH']}")
-
-    def run_command(command: list[str], environ_update: dict[str, str]) -> tuple[int, str, str]:
-        done = subprocess.run(command, env=os.environ | environ_update, capture_output=True, text=True)
-        return done.returncode, done.stdout, done.stderr
-
-    return Rabbit(SimpleNamespace(run_command=run_command), control("eval", "node().").strip("'"))
 
 
 def restore(site: Site, lines: str, *options: str, present: Any = (), **situation: Any) -> tuple[dict[str, int], dict[str, int]]:

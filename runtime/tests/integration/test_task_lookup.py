@@ -97,7 +97,8 @@ def test_every_command_of_a_search_reads_a_bounded_page(site, redis_url):
 
 
 @pytest.mark.parametrize(
-    ("stored", "state", "meaning"), [("FAILURE", "finished", "it may be waiting"), ("REVOKED", "revoked", "The task is revoked")]
+    ("stored", "state", "meaning"),
+    [("FAILURE", "undetermined", "a replay of it may be waiting"), ("REVOKED", "revoked", "The task is revoked")],
 )
 def test_task_that_may_still_wait_is_not_reported_as_ended_on_rabbitmq(monkeypatch, stored, state, meaning):
     app = Celery(broker="memory://", backend="cache+memory://", set_as_current=False)

@@ -53,7 +53,9 @@ SCENARIOS = {
     "redis-10-queues": Scenario("throughput", "Redis", 0, 2, _ALONE, rounds=2, baseline=None, queues=10),
     "redis-100-queues": Scenario("throughput", "Redis", 0, 2, _ALONE, rounds=2, baseline=None, queues=100),
     "redis-settings": Scenario("throughput", "Redis", 0, 2, ("platform", "platform-no-results"), 3, _SETTINGS, baseline="platform"),
-    "rabbitmq-settings": Scenario("throughput", "RabbitMQ", 0, 2, ("platform", "platform-prefetch", "platform-fsync"), 3, baseline="platform"),
+    "rabbitmq-settings": Scenario(
+        "throughput", "RabbitMQ", 0, 2, ("platform", "platform-prefetch", "platform-fsync"), 3, baseline="platform"
+    ),
     "redis-latency": Scenario("latency", "Redis", 1, 4),
     "rabbitmq-latency": Scenario("latency", "RabbitMQ", 1, 4),
     "redis-publish": Scenario("publish", "Redis", 1, 0, rounds=5, once=("celery-events",)),

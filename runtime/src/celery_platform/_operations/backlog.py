@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -12,7 +13,11 @@ from celery_platform._brokers.connections import redis_client
 from celery_platform._brokers.options import SOCKET_TIMEOUT
 from celery_platform._brokers.redis.backlog import Arrivals
 from celery_platform._brokers.redis.message import Summary
+from celery_platform._brokers.redis.search import RESERVED, SCHEDULED
 from celery_platform._brokers.redis.set_aside import SetAsideStore
+from celery_platform._control.revoke_stores import Revokes, encode
+from celery_platform._core.revoke_rules import is_revoked
+from celery_platform._operations.rabbitmq_listing import Listing
 from celery_platform.settings import Settings
 
 #: The age classes of waiting tasks, each with its upper limit in seconds.
@@ -29,7 +34,7 @@ class Row:
     queue: str
     task: str | None
     waiting: int = 0
-    #: Tasks that are not yet due. None on RabbitMQ, whose delay queues are shared by all queues.
+    #: Tasks that are not yet due. None if they were not read.
     scheduled: int | None = 0
     #: Seconds for which the oldest task of known age has waited.
     oldest_seconds: int | None = None
@@ -95,6 +100,19 @@ class Tally:
         """Return the rows, the largest first. The merged names come last."""
         self._merge_rarest()
         return [*sorted(self._named.values(), key=lambda row: (-row.total, row.queue, row.task)), *self._merged.values()]
+
+
+def count_listed(listing: Listing, queues: list[str], revokes: Revokes) -> list[Row]:
+    """Count RabbitMQ's tasks by name, except for revoked countdowns. Its messages do not record when they were queued."""
+    tally, now = Tally(), time.time()
+    for task in listing.tasks:
+        if task.queue not in queues or task.state == RESERVED:
+            continue
+        if task.state != SCHEDULED:
+            tally.add(task.queue, Summary(task.name), now)
+        elif not is_revoked(task.headers, revokes, encode):
+            tally.add(task.queue, Summary(task.name, due=inf), now)
+    return [*tally.rows(), *(Row.unexamined(queue, listing.unread[queue]) for queue in queues if queue in listing.unread)]
 
 
 @contextmanager

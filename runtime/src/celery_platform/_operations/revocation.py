@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from celery import Celery
+from celery import Celery, states
 from celery.app.task import Context
 from kombu import serialization
 
@@ -19,13 +19,18 @@ from celery_platform._control.revokes import LOAD_COMMAND
 from celery_platform._control.scheduled_tasks import ScheduledTask, ScheduledTasks
 from celery_platform._dead_letters.model import Original
 from celery_platform._operations import task_lookup
-from celery_platform._operations.task_lookup import DEAD, FINISHED, PERHAPS_REPLAYED, RUNNING, UNKNOWN, Fields
+from celery_platform._operations.task_lookup import DEAD, FINISHED, RUNNING, UNDETERMINED, UNKNOWN, Fields
 from celery_platform.exceptions import PlatformError
 from celery_platform.settings import Settings
 
 #: Seconds to wait for workers to confirm a revoke, and for a terminated task to end.
 REPLY_TIMEOUT, STOP_TIMEOUT = 3, 10
 DISCARDED_WHEN_DUE = "A task in a chord stays scheduled until it is due. A worker then discards it, and the chord fails."
+#: By a task's state, the start of the outcome of a revoke whose task was not found.
+NOT_FOUND = {
+    UNKNOWN: "No task has this ID, so no waiting task was cancelled. Check the ID.",
+    UNDETERMINED: "The task was not found, so the ID may be wrong.",
+}
 #: The headers of a task that result backends store with its state.
 STORED_HEADERS = ("task", "argsrepr", "kwargsrepr", "retries", "group", "parent_id", "periodic_task_name", "stamps", "stamped_headers")
 
@@ -50,18 +55,23 @@ class Cancellation(NamedTuple):
         return self.deleted + self.revoked
 
 
-def validate(task: Fields, terminate: bool) -> None:
+def validate(task: Fields, terminate: bool, settings: Settings) -> None:
     """Raise NotRevoked unless a task that `look_up` has described can be revoked. Workers would discard a revoked dead letter's replay."""
-    if task["state"] in (DEAD, FINISHED, UNKNOWN) and task["meaning"] != PERHAPS_REPLAYED:
+    if task["state"] in (DEAD, FINISHED) or (task["state"] == UNKNOWN and settings.uses_redis_broker):
         raise NotRevoked(f"Nothing was revoked. {task['meaning']}")
     if task["state"] == RUNNING and not terminate:
         raise NotRevoked("Nothing was revoked, because the task is already running. Add --terminate to interrupt it.")
 
 
-def revoke(app: Celery, task: Fields, terminate: bool) -> str:
+def doubt(task: Fields) -> str:
+    """Return the warning about the ID of a task that `look_up` has not found, or ''."""
+    return "" if task.get("result_state") == states.FAILURE else NOT_FOUND.get(task["state"], "")
+
+
+def revoke(app: Celery, task: Fields, terminate: bool, settings: Settings) -> str:
     """Revoke a task that `look_up` has described, and return the outcome as a sentence. Raises NotRevoked or OutcomeUnknown."""
     id = task["id"]
-    if task["state"] == search.SCHEDULED:
+    if task["state"] == search.SCHEDULED and settings.uses_redis_broker:
         with app.pool.acquire(block=True) as connection, connection.default_channel.conn_or_acquire() as client:
             tasks = ScheduledTasks(connection.default_channel, client, [task["queue"]])
             done = cancel(app, tasks, tasks.with_ids([id]))
@@ -80,6 +90,8 @@ def revoke(app: Celery, task: Fields, terminate: bool) -> str:
             raise NotRevoked(f"The task was revoked, but is still running after {STOP_TIMEOUT} s. Its pool may be unable to interrupt it.")
     if task["state"] == RUNNING:
         return "The task was revoked, and no worker reports it as running any more."
+    if warning := doubt(task):
+        return f"{warning} The revoke is stored, and applies if such a task waits or is a later step of a workflow."
     if not workers:
         return "The revoke is stored, but no worker replied. If the task is still waiting, it is discarded when its turn comes."
     return f"{workers} worker{'s' * (workers > 1)} confirmed the revoke. If the task is still waiting, it is discarded when its turn comes."

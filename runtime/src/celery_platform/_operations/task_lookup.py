@@ -13,7 +13,7 @@ from kombu.exceptions import OperationalError
 
 from celery_platform._brokers.errors import BROKER_ERRORS
 from celery_platform._brokers.redis import search
-from celery_platform._brokers.redis.message import SENT_AT
+from celery_platform._brokers.redis.message import SENT_AT, bounded_name
 from celery_platform._compat.queue_counts import verified_counts
 from celery_platform._control.revoke_stores import encode, stored_revokes
 from celery_platform._core.constants import RETRY_ONCE, SKIPPED
@@ -25,6 +25,7 @@ from celery_platform._core.revoke_rules import is_revoked
 from celery_platform._dead_letters.model import RUNS_HEADER
 from celery_platform._dead_letters.store import Store
 from celery_platform._operations.backlog import open_store
+from celery_platform._operations.rabbitmq_listing import LATEST, Listing
 from celery_platform.settings import Settings
 
 #: Seconds to wait for the workers' replies.
@@ -33,8 +34,6 @@ REPLY_TIMEOUT = 2
 ROLL_CALL_TIMEOUT = 0.25
 #: Characters of an error that are reported.
 ERROR_LENGTH = 500
-#: The latest Unix time that can be displayed.
-LATEST = 2**37
 RUNNING, FINISHED, DEAD, UNKNOWN, UNDETERMINED = "running", "finished", "dead", "unknown", "undetermined"
 REVOKED = "revoked"
 #: Begins `result_state` if the result backend cannot be read.
@@ -50,11 +49,10 @@ MEANINGS = {
     FINISHED: "The task has finished.",
     DEAD: "The task has failed permanently, and is kept as a dead letter.",
     UNKNOWN: "No task with this ID is waiting or running. It was never sent, or it has finished and has no stored result.",
-    UNDETERMINED: (
-        "The task is not running, and has no dead letter and no final result. RabbitMQ cannot search its queues, so it may be waiting."
-    ),
+    UNDETERMINED: "The task was not found, so the ID may be wrong. It may also be waiting in RabbitMQ, whose queues were not searched.",
 }
-PERHAPS_REPLAYED = "The task has failed, and has no dead letter. If it was replayed, it may be waiting: RabbitMQ cannot search its queues."
+PERHAPS_REPLAYED = "The task has failed, and has no dead letter. RabbitMQ's queues were not searched, so a replay of it may be waiting."
+BEYOND_LIMIT = "The task was not found, so the ID may be wrong. It may also be among the tasks that were not read."
 FROM_BACKUP = "The task was restored from a backup, and may have run since. It runs only if its dead letter is replayed."
 UNRECORDED = "The task has done its work, but its result could not be stored. A replay of its dead letter would run it again."
 NOT_SEARCHED = "The task was not found, but the search is incomplete."
@@ -67,10 +65,10 @@ FIELDS = (
 Fields = dict[str, Any]
 
 
-def look_up(app: Celery, settings: Settings, letters: Store, id: str) -> Fields:
+def look_up(app: Celery, settings: Settings, letters: Store, id: str, listing: Listing | None = None) -> Fields:
     """Return a task's `state` with its `meaning`, and whatever is known of its name, queue, attempts, worker and times.
 
-    `incomplete` names the sources that could not be read, if any.
+    `incomplete` names the sources that could not be read, if any. On RabbitMQ, only a `listing` can show a waiting task.
 
     Raises:
         WalkInterrupted: if a Redis queue changes too fast to be searched.
@@ -88,7 +86,7 @@ def look_up(app: Celery, settings: Settings, letters: Store, id: str) -> Fields:
     found: Fields = {}
     # A failed task may have been replayed, so only a success makes the search unnecessary.
     if result.get("result_state") != states.SUCCESS:
-        found = read("the queues", lambda: _in_redis(settings, id)) if settings.uses_redis_broker else {}
+        found = read("the queues", lambda: _in_redis(settings, id)) if settings.uses_redis_broker else _in_listing(listing, id)
         # A task that is acknowledged early has no record while it runs.
         if not found or found["state"] == search.RESERVED:
             found |= read("the workers", lambda: at_worker(app, id, _all_workers(app, settings)))
@@ -100,13 +98,8 @@ def look_up(app: Celery, settings: Settings, letters: Store, id: str) -> Fields:
     if not found:
         if unread and result.get("result_state") != states.SUCCESS:
             found = {"state": UNDETERMINED, "meaning": NOT_SEARCHED}
-        elif result.get("result_state") == states.FAILURE and not settings.uses_redis_broker:
-            found = {"state": FINISHED, "meaning": PERHAPS_REPLAYED}
-        elif result.get("result_state") == states.REVOKED and result.get("reason") != "skipped":
-            found = {"state": REVOKED}
         else:
-            ended = result.get("result_state") in states.READY_STATES
-            found = {"state": FINISHED if ended else UNKNOWN if settings.uses_redis_broker else UNDETERMINED}
+            found = _not_found(result, settings, listing)
     headers = found.pop("headers", {}) | {"id": id}
     if found["state"] not in (RUNNING, FINISHED, DEAD, UNKNOWN, REVOKED) and not unread:
         found |= read("the revokes", lambda: _revoke(app, settings, headers))
@@ -114,6 +107,29 @@ def look_up(app: Celery, settings: Settings, letters: Store, id: str) -> Fields:
         found["incomplete"] = f"Cannot read {'; '.join(unread)}"
     fields = {"id": id, "state": found["state"], "meaning": MEANINGS[found["state"]]} | result | found
     return {name: fields[name] for name in sorted(fields, key=FIELDS.index) if fields[name] is not None}
+
+
+def _not_found(result: Fields, settings: Settings, listing: Listing | None) -> Fields:
+    """Return the state of a task that is neither in the queues that were searched, nor at a worker, nor a dead letter."""
+    stored = result.get("result_state")
+    if stored == states.REVOKED and result.get("reason") != "skipped":
+        return {"state": REVOKED}
+    if settings.uses_redis_broker or (listing and not listing.unread):
+        return {"state": FINISHED if stored in states.READY_STATES else UNKNOWN}
+    if stored in states.READY_STATES and stored != states.FAILURE:
+        return {"state": FINISHED}
+    if listing:
+        return {"state": UNDETERMINED, "meaning": f"{BEYOND_LIMIT} {listing.notice}"}
+    return {"state": UNDETERMINED, "meaning": PERHAPS_REPLAYED if stored == states.FAILURE else MEANINGS[UNDETERMINED]}
+
+
+def _in_listing(listing: Listing | None, id: str) -> Fields:
+    for task in listing.tasks if listing else ():
+        if task.id == bounded_name(id):
+            retries = task.headers.get("retries")
+            fields = {"state": task.state, "task": task.name, "queue": task.queue, "headers": task.headers}
+            return fields | {"due": _time(task.due or None), "earlier_attempts": retries if is_number(retries) and retries else None}
+    return {}
 
 
 def _time(timestamp: Any) -> str | None:

@@ -17,6 +17,7 @@ from typing import Any
 import click
 from celery import Celery
 from kombu import compression, serialization
+from kombu.exceptions import OperationalError
 
 from celery_platform._brokers import writes
 from celery_platform._brokers.errors import BROKER_ERRORS, OutcomeUnknown
@@ -24,10 +25,11 @@ from celery_platform._brokers.rabbitmq.alarms import no_wait
 from celery_platform._core.masking import Mask, masked, masker
 from celery_platform._core.spool import Spool
 from celery_platform._core.text import TASKS_LINE, one_line, printable
+from celery_platform._core.urls import parse_nodes
 from celery_platform._dead_letters.model import Original
 from celery_platform._dead_letters.selection import store_for
 from celery_platform._dead_letters.store import Store
-from celery_platform.exceptions import BadSettings
+from celery_platform.exceptions import BadSettings, PlatformError
 from celery_platform.settings import Settings, load_settings
 
 #: Seconds between progress messages.
@@ -114,6 +116,8 @@ def open_deployment(*, moves: bool = False, imports: bool = True) -> Iterator[tu
     except (*BROKER_ERRORS, *connection.connection_errors, *connection.channel_errors) as error:
         is_unknown = isinstance(error, OutcomeUnknown)
         lines = [f"The outcome is unknown. {error}" if is_unknown else f"{type(error).__name__}: {error}", *getattr(error, "__notes__", ())]
+        if settings.uses_rabbitmq and isinstance(error, OSError | OperationalError) and not isinstance(error, PlatformError):
+            lines.append(f"Check RabbitMQ at {', '.join(node.address[0] or '' for node in parse_nodes(settings.broker_url))}.")
         lines += [_RESUME] if moves else [_CHECK_FIRST] if is_unknown else []
         raise click.ClickException(printable(masker(settings)("\n".join(lines)))) from error
 

@@ -1,7 +1,7 @@
 """`celery-platform batch`: runs many commands, and imports the application only once. `celery-stack console` polls through it.
 
-Each line of input is a JSON object with an `id` and the `arguments` of a command. Its answer (cli/_answers.py) has that `id`, and `rc`,
-`stdout` and `stderr`. The commands run in parallel, each in a forked process.
+Each line of input is a JSON object with an `id`, the `arguments` of a command and any `listing` of RabbitMQ's tasks. Its answer
+(cli/_answers.py) has that `id`, and `rc`, `stdout` and `stderr`. The commands run in parallel, each in a forked process.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ import gc
 import io
 import json
 import multiprocessing
+import os
 import sys
 import traceback
 from contextlib import redirect_stderr, redirect_stdout, suppress
@@ -18,6 +19,7 @@ from typing import Any
 
 import click
 
+from celery_platform._core.text import LISTING_VARIABLE
 from celery_platform._operations.totals import read_totals
 from celery_platform.cli._answers import print_answer
 from celery_platform.cli.console import open_deployment, read_settings
@@ -42,6 +44,9 @@ def batch(context: click.Context) -> None:
 
 
 def _answer(main: click.Command, request: dict[str, Any], output: Lock) -> None:
+    if listing := request.get("listing"):
+        os.environ[LISTING_VARIABLE] = "yes"
+        sys.stdin = io.StringIO(listing)
     with redirect_stdout(io.StringIO()) as stdout, redirect_stderr(io.StringIO()) as stderr:
         try:
             main.main(request["arguments"], "celery-platform")

@@ -51,6 +51,8 @@ def list_entries(as_json: bool) -> None:
         click.echo(f"{len(entries)} periodic tasks")
     if report.omitted:
         click.echo(f"Warning: {report.omitted} further entries are neither listed nor monitored.", err=True)
+    if any(entry["overdue_seconds"] for entry in entries):
+        click.echo("A task is overdue if beat, the broker or the workers are unavailable. `celery-stack status` checks them.", err=True)
     if now - report.time > STALE_AFTER:
         click.echo(f"Warning: beat last reported at {_iso(report.time)}. Check that it is running.", err=True)
 

@@ -8,6 +8,7 @@ import click
 
 from celery_platform._brokers.redis.walking import WalkInterrupted
 from celery_platform._core.text import printable
+from celery_platform._operations.rabbitmq_listing import given_listing
 from celery_platform._operations.task_lookup import UNDETERMINED, look_up
 from celery_platform.cli.console import format_cell, open_deployment, read_settings
 
@@ -19,13 +20,13 @@ def task(id: str, as_json: bool) -> None:
     """Report where a task is: queued, scheduled, held, set-aside, reserved, running, revoked, finished, dead or unknown.
 
     On Redis, the waiting tasks are read in short pages, so the command takes longer with a large backlog, but does not block Redis.
-    RabbitMQ cannot search its queues, so a waiting task and an unknown ID are both reported as undetermined.
+    Only `celery-stack task` can search RabbitMQ's queues. This command reports both a task in them and an unknown ID as undetermined.
 
     In an outage, the field `incomplete` names what could not be read. The command then exits with 1 unless it has found the task.
     """
     with open_deployment() as (app, letters):
         try:
-            fields = look_up(app, read_settings(), letters, id)
+            fields = look_up(app, read_settings(), letters, id, given_listing())
         except WalkInterrupted as error:
             raise click.ClickException(str(error)) from error
     if as_json:

@@ -9,6 +9,7 @@ from typing import Any
 
 import click
 
+from celery_platform._brokers.pauses.model import STATS_KEY
 from celery_platform._core.messages import MAX_NAME_LENGTH, is_number
 from celery_platform.cli.console import open_deployment, print_table
 
@@ -36,7 +37,8 @@ def workers(as_json: bool) -> None:
     for worker in found:
         tasks = [(task["task"], task["id"], str(timedelta(seconds=task["seconds"]))) for task in worker["running"] or ()]
         state = "(no reply)" if worker["running"] is None else "(idle)"
-        rows += [(worker["name"], ", ".join(worker["queues"]), *task) for task in tasks or [(state, "-", "-")]]
+        queue_names = ", ".join(f"{name} (paused)" if name in worker["paused"] else name for name in worker["queues"])
+        rows += [(worker["name"], queue_names, *task) for task in tasks or [(state, "-", "-")]]
     print_table(("Worker", "Queues", "Task", "Id", "Running for"), rows)
     click.echo(f"{len(found)} workers replied")
 
@@ -48,10 +50,12 @@ def _describe(name: str, queues: Any, stats: Any, active: Any) -> dict[str, Any]
             size: int | None = concurrency
         case _:
             size = None
+    pauses = stats[STATS_KEY] if isinstance(stats, dict) and isinstance(stats.get(STATS_KEY), list) else []
     tasks = sorted(map(_task, _mappings(active)), key=lambda task: -task["seconds"])
     return {
         "name": _name(name),
         "queues": sorted(_name(queue.get("name")) for queue in _mappings(queues)),
+        "paused": sorted(_name(pause[0]) for pause in pauses if isinstance(pause, list) and pause),
         "concurrency": size,
         "running": tasks if isinstance(active, list) else None,
     }

@@ -1,0 +1,81 @@
+"""The on-call commands with a listing of RabbitMQ's tasks, which `celery-stack` reads on a broker's host."""
+
+import base64
+import json
+
+import pytest
+from ansible_collections.celery_platform.stack.plugins.module_utils.backups import rabbitmq_tasks
+
+from celery_platform._core.text import LISTING_VARIABLE, TASKS_LINE
+from support.node_control import rabbit
+from support.shop import SHOP
+from support.sites import cli, wait_for
+
+__all__ = ["rabbit"]
+
+SEND = """
+from celery_platform.worker import app
+app.send_task("echo", ("s3cret",), task_id="tomorrow", countdown=86_400)
+app.send_task("echo", task_id="soon", countdown=900)
+app.send_task("echo", task_id="revoked", countdown=600)
+for number in range(5):
+    app.send_task("works" if number else "fails", ("s3cret",), task_id=f"waiting-{number}")
+app.control.revoke("revoked")
+"""
+
+
+@pytest.fixture
+def listed(site, restricted_rabbitmq, rabbit):
+    """Send tasks, and return a function that runs a command with their listing."""
+    site.write(SHOP)
+    site.run("python", "-c", SEND)
+    site.environment[LISTING_VARIABLE] = "yes"
+
+    def run(*arguments, **selection):
+        listing = rabbitmq_tasks.listing(rabbit, restricted_rabbitmq.rpartition("/")[2], ["default"], **selection)
+        assert not any(b"s3cret" in base64.b64decode(properties) for *_, properties in listing["tasks"])
+        done = cli(site, *arguments, "--json", input=json.dumps(listing))
+        return json.loads(done.stdout) | {"stderr": done.stderr}
+
+    return run
+
+
+def counts(answer):
+    return [(row["task"], row["waiting"], row["scheduled"]) for row in answer["tasks"]]
+
+
+def test_tasks_are_counted_and_listed_without_a_delivery(site, listed):
+    assert counts(listed("backlog", "count", only_queue="default")) == [("works", 4, 0), ("echo", 0, 2), ("fails", 1, 0)]
+    scheduled = listed("backlog", "waits")["scheduled"]
+    assert [(row["id"], row["revoked"]) for row in scheduled] == [("soon", False), ("tomorrow", False), ("revoked", True)]
+    assert (
+        listed("task", "tomorrow", only_id="tomorrow").items()
+        >= {"state": "scheduled", "task": "echo", "due": scheduled[1]["time"]}.items()
+    )
+
+    with site.producer().connection_for_read() as connection:
+        first = wait_for("a delivery", lambda: connection.default_channel.basic_get("default"))
+        assert (first.headers["id"], first.delivery_info["redelivered"]) == ("waiting-0", False)
+        assert counts(listed("backlog", "count")) == [("works", 4, 0), ("echo", 0, 2)]
+        assert listed("task", "waiting-0")["state"] == "reserved"
+
+
+def test_unknown_id_is_reported_and_not_recorded_as_a_task(listed):
+    assert [listed("task", id, only_id=id)["state"] for id in ("waiting-3", "WAITING-3", "revoked")] == ["queued", "unknown", "revoked"]
+
+    unknown, known = listed("revoke", "WAITING-3"), listed("revoke", "soon")
+
+    assert unknown["outcome"].startswith("No task has this ID")
+    assert TASKS_LINE not in unknown["stderr"]
+    assert f"{TASKS_LINE}1, named echo (1)" in known["stderr"]
+    assert listed("task", "soon")["state"] == "revoked"
+
+
+def test_listing_stops_at_its_limit_and_says_so(listed, monkeypatch):
+    monkeypatch.setattr(rabbitmq_tasks, "MOST_LISTED", 2)
+
+    counted, found = listed("backlog", "count"), listed("task", "waiting-4")
+
+    assert (None, 3, None) in counts(counted)
+    assert "so 4 were not read" in counted["notice"]
+    assert (found["state"], "the ID may be wrong" in found["meaning"]) == ("undetermined", True)
