@@ -15,7 +15,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.cli
 from kombu import Connection
 
 from celery_platform._core.layout import OLD_SET_ASIDE_QUEUE
-from celery_platform._legacy.set_aside import ORIGIN_HEADER
+from celery_platform._operations.old_set_aside import ORIGIN_HEADER
 from support.node_control import rabbit
 from support.shop import SHOP
 from support.sites import Site, cli, wait_for

@@ -32,8 +32,7 @@ from celery_platform._core.spool import SpooledSet
 from celery_platform._dead_letters.model import UNREADABLE_ERRORS, DeadLetter, Original, restored_letter, task_id_of
 from celery_platform._dead_letters.rabbitmq_store import RabbitStore, windowed
 from celery_platform._dead_letters.store import DocumentStore, Store
-from celery_platform._legacy import set_aside
-from celery_platform._operations import backlog, transfer
+from celery_platform._operations import backlog, old_set_aside, transfer
 from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.dead_letters")
@@ -60,7 +59,7 @@ def _original(line: dict[str, Any]) -> Original:
     raw.delivery_info = {"delivery_tag": 0}
     message = pyamqp.Message(raw)
     if line["saved"] == rules.SET_ASIDE:
-        return transfer.readdressed(set_aside.original_of(message))
+        return transfer.readdressed(old_set_aside.original_of(message))
     return transfer.readdressed(Original.of(message, line["queue"]))
 
 

@@ -39,8 +39,8 @@ from celery_platform._dead_letters.model import PARKED_HEADER, RUNS_HEADER, UNRE
 from celery_platform._dead_letters.rabbitmq_store import RabbitStore, windowed
 from celery_platform._dead_letters.selection import store_for
 from celery_platform._dead_letters.store import Store
-from celery_platform._legacy.set_aside import move_to_letters
 from celery_platform._operations import backlog
+from celery_platform._operations.old_set_aside import move_to_letters
 from celery_platform._operations.pausing import move_pauses
 from celery_platform._operations.revocation import copy_revokes
 from celery_platform.exceptions import BadSettings, PlatformError

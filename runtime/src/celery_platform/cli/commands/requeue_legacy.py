@@ -7,8 +7,8 @@ from typing import cast
 import click
 
 from celery_platform._dead_letters.rabbitmq_store import RabbitStore
-from celery_platform._legacy.set_aside import move_to_letters
 from celery_platform._legacy.unleased import requeue_unleased
+from celery_platform._operations.old_set_aside import move_to_letters
 from celery_platform.cli._answers import answer_option, print_answer
 from celery_platform.cli.console import open_deployment, read_settings
 
