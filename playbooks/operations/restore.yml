@@ -99,6 +99,8 @@
           ansible.builtin.file:
             path: "{{ __restore_directory }}"
             state: absent
+          # Several hosts of the inventory can be one machine.
+          throttle: 1
           check_mode: false
           changed_when: false
 
