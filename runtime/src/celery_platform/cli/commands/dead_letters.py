@@ -250,7 +250,7 @@ def _removing(ids: tuple[str, ...], yes: bool, line: str) -> Iterator[tuple[Stor
             yield store, removal
         if notice := free_space(store):
             click.echo(printable(notice), err=True)
-        if not sys.stderr.isatty():
+        if removal.count and not sys.stderr.isatty():
             click.echo(line + json.dumps(_removed_ids(store, removal)), err=True)
 
 
