@@ -261,6 +261,21 @@ def test_a_queue_that_is_no_longer_wanted_goes_once_no_task_is_for_it(
     assert define(*fewer)["changes"] == []
 
 
+def test_set_aside_queue_of_0_10_0_is_removed_once_it_is_empty(define: Define, control: Control, channel: Callable[..., Any]) -> None:
+    wanted, name = (USERS, {"aside": ["default"]}), "set-aside:tasks"
+    define(*wanted)
+    with closing(channel("root", "aside")) as one:
+        one.queue_declare(name, durable=True, auto_delete=False, arguments={"x-queue-type": "quorum"})
+        one.queue_bind(name, "tasks:dead-letters", name)
+        sent(one, "tasks:dead-letters", name)
+        sent(one, "tasks:celery_delayed_27", delayed(2**12, "default"))
+        assert define(*wanted)["left"] == [f"queue aside/{name}: messages, 0 consumers, running"]
+
+        one.queue_purge(name)
+        wait_for("the removal", lambda: not define(*wanted)["left"], seconds=60)
+    assert not [item for items in definitions(control, "aside").values() for item in items if name in item.values()]
+
+
 def test_queue_that_receives_a_task_after_the_comparison_is_kept(rabbitmq: tuple[str, Control], control: Control) -> None:
     vhost = rabbitmq[0].rpartition("/")[2]
     with Connection(rabbitmq[0], password="guest", transport_options={"confirm_publish": True}) as connection:

@@ -10,13 +10,16 @@ from typing import Any
 
 import amqp
 import pytest
+import redis
 from ansible_collections.celery_platform.stack.plugins.module_utils.backups import data_identity, rabbitmq_tasks
 from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.cli import Rabbit
+from ansible_collections.celery_platform.stack.plugins.modules import redis_load
 from kombu import Connection
 
 from celery_platform._core.layout import OLD_SET_ASIDE_QUEUE
 from celery_platform._operations.old_set_aside import ORIGIN_HEADER
 from support.node_control import rabbit
+from support.sentinels import Servers
 from support.shop import SHOP
 from support.sites import Site, cli, wait_for
 
@@ -30,6 +33,20 @@ app.send_task("works", task_id="soon", countdown=100_000, headers={"eta": "2020-
 app.send_task("works", task_id="waiting", priority=5)
 app.send_task("works", task_id="waiting", priority=5)
 app.control.revoke("revoked")
+"""
+ORDERED = """
+from celery import Celery
+app = Celery("shop")
+
+@app.task(name="note", bind=True)
+def note(self, name):
+    with open("ran", "a", encoding="utf-8") as file:
+        file.write(f"{name}{self.request.retries} ")
+"""
+SEND_IN_ORDER = """
+from celery_platform.worker import app
+for name, options in {"c": {}, "a": {"compression": "gzip"}, "b": {"retries": 2}, "é": {}}.items():
+    app.send_task("note", (name,), task_id=name, **options)
 """
 
 
@@ -82,6 +99,29 @@ def test_backup_of_rabbitmq_is_restored_without_running_a_task(
         cli(site, "dead-letters", "replay", "--all", "--reason=restored", "--yes")
         wait_for("the replayed tasks", lambda: ran.read_text().split() == ["fails", "works", "works", "works"])
     assert letters(site, "--reason=restored") == []
+
+
+@pytest.mark.needs("root")
+def test_tasks_of_a_redis_backup_run_in_order_and_outlast_the_maximum(site: Site, tmp_path: Path) -> None:
+    with Servers(tmp_path) as servers:
+        port, ran = servers.redis(requirepass="secret"), Path(site.folder, "ran")
+        server = {"address": "127.0.0.1", "port": port, "service": "", "user": "redis", "passwords": ["secret"], "tls": {}}
+        site.write(ORDERED)
+        site.set(broker_url=f"redis://127.0.0.1:{port}/0", key_prefix="shop:", dead_letters_max="1")
+        site.secret(broker_password="secret")
+        site.run("python", "-c", SEND_IN_ORDER)
+        client = redis.Redis(port=port, password="secret")
+        client.save()
+        backup = Path(client.config_get("dir")["dir"], client.config_get("dbfilename")["dbfilename"]).rename(tmp_path / "backup.rdb")
+        client.flushall()
+
+        assert redis_load.work(server, str(backup))["added"] == {"restored": 4}
+        with site.worker("--concurrency=1"):
+            site.run("celery", "--app=celery_platform.worker:app", "call", "note")
+            wait_for("a failure", lambda: letters(site, "--reason=failed"))
+            assert len(letters(site, "--reason=restored")) == 4
+            cli(site, "dead-letters", "replay", "--all", "--reason=restored", "--yes")
+            wait_for("the replayed tasks", lambda: ran.exists() and ran.read_text() == "c0 a0 b2 é0 ")
 
 
 def declare(channel: Any, name: str, **arguments: Any) -> None:
