@@ -1,4 +1,4 @@
-"""A site moves from Debian 12 to 13 while tasks flow: its hosts are replaced one by one, as docs/runbooks/UpgradePackages.md says."""
+"""A site moves from Debian 12 to 13 while tasks flow: its hosts are replaced one by one, as docs/how-to/replace-hosts.md says."""
 
 from __future__ import annotations
 
