@@ -34,6 +34,11 @@ app.send_task("works", task_id="waiting", priority=5)
 app.send_task("works", task_id="waiting", priority=5)
 app.control.revoke("revoked")
 """
+SEND_COUNTDOWNS = """
+from celery_platform.worker import app
+for number in range(600):
+    app.send_task("works", task_id=str(number), countdown=1 + number % 31)
+"""
 ORDERED = """
 from celery import Celery
 app = Celery("shop")
@@ -162,6 +167,17 @@ def test_backup_has_countdowns_in_transit_and_unlisted_queues(rabbitmq: tuple[st
         channel.basic_reject(wait_for("a delivery", lambda: channel.basic_get("celery_delayed_3")).delivery_tag, requeue=False)
 
         assert [task.id for task in rabbitmq_tasks.read(rabbit, url.rpartition("/")[2], [], [])] == ["celery_delayed_3", "removed"]
+
+
+@pytest.mark.slow
+def test_backup_has_countdowns_that_move_while_it_reads(site: Site, restricted_rabbitmq: str, rabbit: Rabbit) -> None:
+    site.write(SHOP)
+    (queue,) = (row["name"] for row in json.loads(cli(site, "backlog", "totals", "--json").stdout)["queues"])
+    site.run("python", "-c", SEND_COUNTDOWNS)
+
+    for _ in range(3):
+        tasks = rabbitmq_tasks.read(rabbit, restricted_rabbitmq.rpartition("/")[2], [queue], [])
+        assert {task.id for task in tasks} == {*map(str, range(600))}
 
 
 @pytest.mark.slow
