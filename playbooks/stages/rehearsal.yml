@@ -27,3 +27,4 @@
           options: "{{ __celery_app.check_options }}"
           python_path: "{{ celery_app_python_path }}"
           build_commands: "{{ celery_app_build_commands }}"
+          lab_password: "{{ lab_postgresql_password | default('') }}"

@@ -355,3 +355,14 @@ def test_failed_compilation_names_the_settings_but_no_command(tmp_path):
     _, output = init(shop, *LAB)
 
     assert (advice(output), "pyyaml" in output.lower(), "celery_app_build_packages" in output) == ([], True, True), output
+
+
+@pytest.mark.slow
+@has_debians_python
+def test_question_names_the_files_that_gave_no_command(tmp_path):
+    files = {"requirements.txt": "celery==5.7.0\n", "shop.py": "from celery import Celery\napp = Celery()\n"}
+    write(tmp_path, files | {"start.sh": "supervise celery -A jobs worker\n"})
+
+    status, output = init(tmp_path, *LAB)
+
+    assert (status, "no command was taken from start.sh" in output) == (2, True), output

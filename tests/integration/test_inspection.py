@@ -671,3 +671,66 @@ def test_task_module_that_is_imported_under_another_name_is_not_missed(tmp_path)
     files["apps/chores.py"] = "from celery import shared_task\n@shared_task\ndef tidy(): pass"
 
     assert "did not import" not in str(inspect(tmp_path, files).unchecked)
+
+
+def django_project(*settings):
+    return DEVELOPMENT | {"shop/settings/production.py": "\n".join(("import os", *settings))}
+
+
+def test_variables_of_settings_that_extend_a_librarys_are_found(tmp_path):
+    libraries = {
+        "framework.py": "import os, driver\nSECRET_KEY = os.environ['SECRET_KEY']\n",
+        "driver.py": "import os\nos.getenv('DB_HOST')\n",
+    }
+    write(tmp_path / "packages", libraries)
+    variables = {"PYTHONPATH": str(tmp_path / "packages")}
+
+    found = inspect(tmp_path, django_project("from framework import *"), ["psycopg2"], variables=variables)
+
+    assert found.obstacles == []
+    assert list(found.settings["celery_app_secret_environment"]) == ["SECRET_KEY"]
+
+
+def test_deploy_creates_the_directories_that_init_chooses(tmp_path):
+    files = django_project("LOGS = os.getenv('LOGS_PATH', os.getcwd())", "os.environ['REPORT_DATA_DIR']")
+
+    found = inspect(tmp_path, files)
+
+    variables = found.settings["celery_app_environment"]
+    assert found.settings["celery_app_writable_paths"] == [variables["LOGS_PATH"], variables["REPORT_DATA_DIR"]]
+
+
+def test_trial_has_the_directories_that_a_deploy_creates(tmp_path):
+    files = application("open(os.path.expanduser('~/logs/shop.log'), 'a')")
+
+    assert inspect(tmp_path, files, inventory={"celery_app_writable_paths": ["/var/lib/celery/talks/logs"]}).obstacles == []
+
+
+def test_database_file_that_the_migration_cannot_write_is_an_obstacle(tmp_path):
+    database = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "/srv/shop/shop.db"}}
+
+    (obstacle,) = inspect(tmp_path, django_project("INSTALLED_APPS = ['django.contrib.contenttypes']", f"DATABASES = {database}")).obstacles
+
+    assert "/srv/shop/shop.db, where tasks cannot write" in obstacle.text
+
+
+def test_lab_finds_the_variable_for_the_password_whatever_its_name(tmp_path):
+    files = django_project(
+        "login = {key: os.getenv(f'DB_{key}') for key in ('HOST', 'NAME', 'USER')}",
+        "DATABASES = {'default': {'ENGINE': 'shop.postgresql', 'PASSWORD': os.getenv('DB_CREDENTIAL'), **login}}",
+        "timeout = int(os.getenv('DB_TIMEOUT', 1))",
+    )
+
+    settings = inspect(tmp_path, files, ["psycopg2"], is_lab=True).settings
+
+    assert settings["celery_app_secret_environment"] == {"DB_CREDENTIAL": settings["lab_postgresql_password"]}
+    assert "DB_TIMEOUT" not in settings["celery_app_environment"]
+
+
+def test_lab_gives_no_postgresql_to_another_engine(tmp_path):
+    files = django_project("DATABASES = {'default': {'ENGINE': 'shop.mysql', 'HOST': os.getenv('DB_HOST')}}")
+
+    found = inspect(tmp_path, files, ["psycopg2", "mysqlclient"], is_lab=True)
+
+    assert "lab_postgresql_password" not in found.settings
+    assert [obstacle.command for obstacle in found.obstacles] == ["celery-stack variables set DB_HOST=VALUE"]

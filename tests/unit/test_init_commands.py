@@ -52,6 +52,12 @@ def test_options_keep_celerys_meanings_and_units(options, expected):
     assert proposed(f"celery -A shop worker {options}")[0]["celery_worker_list"] == [{"name": "default", "queues": ["celery"], **expected}]
 
 
+def test_value_may_begin_with_a_dash():
+    command = commands.given("celery worker --extension-flag -Q -priority,mail -c 2", "worker")
+
+    assert command.options == {"--extension-flag": "", "--queues": "-priority,mail", "--concurrency": "2"}
+
+
 def test_workers_consume_the_same_queues_as_on_celery():
     texts = "celery worker -X pdf", "celery worker -Q old -Q mail,pdf,web-hooks"
     settings, _ = proposed(*texts, queues=["celery", "mail", "pdf", "web-hooks"], declared=["celery", "mail", "pdf"])

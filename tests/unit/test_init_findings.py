@@ -7,7 +7,9 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection i
     database,
     evidence,
     hosts_file,
+    loading,
     manifests,
+    rehearsal,
     search,
 )
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import InspectionError
@@ -100,3 +102,14 @@ def test_advice_for_requirements_in_keeps_the_private_index(tmp_path):
 )
 def test_stand_in_has_no_part_of_a_secret(name, value, expected):
     assert importing.stand_ins({name: value}) == {name: expected}
+
+
+@pytest.mark.parametrize(
+    ("host", "password", "is_refused"), [("127.0.0.1", "fixed", True), ("127.0.0.1", "right", False), ("db.example.org", "own", False)]
+)
+def test_login_that_the_labs_database_would_refuse_is_an_obstacle(host, password, is_refused):
+    report = loading.Report(database_host=host, database_login=database.lab_login(password))
+
+    obstacles = rehearsal.lab_login_obstacles(report, "right")
+
+    assert ["do not have the password of" in obstacle.text for obstacle in obstacles] == [True] * is_refused

@@ -20,6 +20,7 @@ LAUNCH_FILES = {
     "etc/jobs.service": "Environment=APP=shop.app\nExecStart=/opt/venv/bin/celery -A ${APP} worker --queues=mail,pdf\n",
     "supervisord.conf": "[program:jobs]\ncommand=sh -c 'sleep 1; python -m celery --app shop.app worker -Q mail,pdf'\n",
     "etc/multi.service": "ExecStart=/bin/sh -c '${CELERY_BIN} -A shop.app multi start a b -Q:a mail -Q:b pdf'\n",
+    "bin/work": "hatch run celery -A shop.app worker -Q mail,pdf\n",
     "bin/start": 'exec celery -A "shop.app" worker -Q "${QUEUES:-mail,pdf}"\n',
 }
 MEMBER = "[project]\nname = 'jobs'\ndependencies = ['common']\n"
@@ -379,3 +380,18 @@ def test_imported_sample_outside_a_repository_is_left_out(tmp_path):
 )
 def test_declared_entry_points_are_found(tmp_path, files, expected):
     assert has_entry_points(write(tmp_path, files)) == expected
+
+
+def test_python_and_image_of_another_project_are_ignored(tmp_path):
+    image = "FROM python:3.14\nRUN apt-get install file"
+    files = {
+        "jobs/shop.py": "from celery import Celery\napp = Celery()\n",
+        "jobs/requirements.txt": "celery",
+        "packaging/Dockerfile": image,
+    }
+    files |= {"admin/pyproject.toml": "", "admin/.python-version": "3.12", "admin/Dockerfile": image}
+    write(tmp_path / "shop", files)
+
+    found, _ = installation._copy(tmp_path / "shop", "shop", tmp_path / "work", Answers())
+
+    assert (found.evidence.python, found.evidence.image_file) == (("3.14", "packaging/Dockerfile"), "packaging/Dockerfile")

@@ -29,7 +29,7 @@ SHOWN = re.compile(
 PROGRAM = re.compile(r"(.*/)?(celery|\$\{?CELERY_BIN\}?)")
 #: The words that may precede Celery in a script's plain command, each with a space after it.
 PLAIN_LAUNCHER = re.compile(
-    r"((then|else|\S+\)|exec|env|nohup|(uv|poetry|pipenv|pdm) run( --\S+)*|\S*python[\d.]* -m|(gosu|su-exec) \S+"
+    r"((then|else|\S+\)|exec|env|nohup|[\w-]+ run( --\S+)*|\S*python[\d.]* -m|(gosu|su-exec) \S+"
     r"|newrelic-admin run-program|ddtrace-run|opentelemetry-instrument) )*"
 )
 ASSIGNMENT = re.compile(r"([A-Za-z_]\w*)=(.*)", re.DOTALL)
@@ -183,7 +183,8 @@ def _option(found: Command, name: str, nodes: str, value: str, rest: list[str]) 
     if FLAG.fullmatch(name):
         # As in -BE.
         rest[:0], value = [f"-{value}"] if value and len(name) == 2 else [], ""
-    elif not value and rest and not re.match(r"-\D", rest[0]):
+    # A known option takes the next word, even with a leading dash. An unknown option may be an extension's flag.
+    elif not value and rest and (SHOWN.fullmatch(name) or not re.match(r"-\D", rest[0])):
         value = rest.pop(0)
     value = value if not value or SHOWN.fullmatch(name) else WITHHELD
     found.words += filter(None, (name + nodes, value))

@@ -11,6 +11,8 @@ from ..inventories.database_variables import database_role
 
 POSTGRESQL_DRIVERS = {"psycopg2", "psycopg2-binary", "psycopg2cffi", "psycopg", "psycopg-binary", "psycopg-c", "asyncpg", "pg8000"}
 OTHER_DRIVERS = {"mysqlclient", "pymysql", "aiomysql", "asyncmy", "mysql-connector-python", "mariadb", "pyodbc", "oracledb", "pymongo"}
+#: Django's engines for those drivers. An application that supports several servers has PostgreSQL's driver too.
+OTHER_ENGINE = re.compile("mysql|oracle|mssql")
 #: The extensions that Debian packages separately and a lab can install, each with the releases that have it.
 LAB_EXTENSIONS = dict.fromkeys(("postgis", "postgis_raster", "postgis_topology"), ("bookworm", "trixie")) | {"vector": ("trixie",)}
 #: The extensions that come with PostgreSQL.
@@ -23,12 +25,18 @@ CREATE_EXTENSION = re.compile(
     r"""(?:CREATE EXTENSION|["']create extension|CreateExtension\()(?i: if not exists)?(?:name=|[\s"'\\])+([a-z][\w-]*)"""
 )
 
+LOOPBACK = ("localhost", "127.0.0.1")
 SERVER_URL = re.compile(r"((?P<postgresql>postg|psql|pgsql)|mysql|maria)[\w+]*://")
 
 
 def has_address(variables: Mapping[str, str]) -> bool:
     """Return whether one of these variables says where a database is."""
     return any(SERVER_URL.match(value) or (database_role(name) in ("url", "host") and value.strip()) for name, value in variables.items())
+
+
+def lab_login(password: str) -> dict[str, str]:
+    """Return the `name`, `user` and `password` of a lab's database."""
+    return {"name": "lab", "user": "lab", "password": password}
 
 
 def extensions(engine: str, packages: Collection[str], files: Iterable[Path]) -> list[str]:
@@ -47,6 +55,8 @@ class Database:
     examples: dict[str, str]
     #: The stand-ins for the variables of --env-file that were not imported.
     withheld: Mapping[str, str] = field(default_factory=dict)
+    #: The roles that loading the application has shown, for variables whose names do not.
+    learned: dict[str, str] = field(default_factory=dict)
 
     @property
     def kind(self) -> str:
@@ -58,14 +68,14 @@ class Database:
         url = SERVER_URL.match(self.withheld.get(name, ""))
         if url and self.kind == ("postgresql" if url["postgresql"] else "other"):
             return "url"
-        return database_role(name)
+        return self.learned.get(name) or database_role(name)
 
     def value(self, name: str, password: str, state: str) -> str:
         """Return a variable's value in a lab, or an empty string if there is none. SQLite's file is in the directory `state`."""
         if self.kind == "sqlite":
             return f"sqlite{'+aiosqlite' * self._is_async(name, 'aiosqlite')}:///{state}/db.sqlite3" if database_role(name) == "url" else ""
         values = {"url": f"{self._scheme(name)}://lab:{password}@127.0.0.1:5432/lab", "host": "127.0.0.1", "port": "5432"}
-        values |= {"user": "lab", "password": password, "name": "lab", "engine": self._engine(name)}
+        values |= lab_login(password) | {"engine": self._engine(name)}
         # The team's own value shows whether a variable such as DB_SERVER takes a URL, or a port too.
         example = self.examples.get(name, "")
         values["host"] = values["url"] if "://" in example else values["host"] + ":5432" * bool(re.search(r":\d+$", example))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -47,10 +47,9 @@ class Evidence:
     variables: dict[str, dict[str, str]] = field(default_factory=dict)
     #: Example values. They help to load the application, and are never deployed.
     samples: dict[str, str] = field(default_factory=dict)
-    #: The Python version that the team uses, and the file that names it.
-    python: tuple[str, str] | None = None
-    #: The Dockerfile, if it installs system packages.
-    image_file: str = ""
+    #: The Python version that each file names, and the Dockerfiles that install system packages.
+    pythons: dict[str, str] = field(default_factory=dict)
+    image_files: list[str] = field(default_factory=list)
     #: The files that start a RabbitMQ container.
     rabbitmq_files: list[str] = field(default_factory=list)
     #: The question for files that contradict each other, unless an option has settled it.
@@ -64,6 +63,21 @@ class Evidence:
     def workers(self) -> list[Command]:
         """The workers' commands."""
         return [command for command in self.commands if command.is_worker]
+
+    @property
+    def python(self) -> tuple[str, str] | None:
+        """The Python version that the team uses, and the file that names it."""
+        return next(((version, name) for name, version in self.pythons.items()), None)
+
+    @property
+    def image_file(self) -> str:
+        """The Dockerfile, if it installs system packages."""
+        return next(iter(self.image_files), "")
+
+    def forget_other_projects(self, is_foreign: Callable[[str], bool]) -> None:
+        """Drop the Python versions and the images of the files for which `is_foreign` is true."""
+        self.pythons = {name: version for name, version in self.pythons.items() if not is_foreign(name)}
+        self.image_files = [name for name in self.image_files if not is_foreign(name)]
 
     @property
     def examples(self) -> dict[str, str]:
@@ -212,11 +226,11 @@ def _remarks(reasons: Mapping[str, str], launched: Sequence[Command], workers: C
 
 def _note_versions(found: Evidence, name: str, text: str) -> None:
     if version := re.search(VERSION_FILES.get(Path(name).name) or IMAGE, text):
-        found.python = found.python or (version[1], name)
+        found.pythons[name] = version[1]
     if RABBITMQ_IMAGE.search(text):
         found.rabbitmq_files.append(name)
     if IMAGE_FILE.fullmatch(Path(name).name) and INSTALLS_PACKAGES.search(text) and not OTHER_IMAGE.search(text):
-        found.image_file = found.image_file or name
+        found.image_files.append(name)
 
 
 def _commands(file: str, service: Service, examples: dict[str, str]) -> Iterator[Command]:

@@ -205,6 +205,7 @@ class Initialization:
         if found.questions and self.asks:
             # An answer must not have to compensate for an error that the operator has not seen.
             found.summary += [installation.build_problem] if installation.build_error else []
+            found.summary += map(one_line, installation.evidence.remarks)
             raise UnansweredError(found)
         found.unchecked[:0] = unreached
         top = Path(found.settings["celery_app_source"]).expanduser().resolve()

@@ -56,6 +56,7 @@ DEBIAN_PATCH_LEVELS = {"3.11": 2, pins.DEFAULT_PYTHON: 5}
 OTHER_PYTHONS = ("3.12", "3.14", "3.15")
 DECLARATIONS = ("pyproject.toml", "setup.py")
 SANDBOX_WRITABLE = ("/dev", "/proc/self", "/tmp", "/var/tmp", "/var/lib/celery", "/var/log/celery")  # noqa: S108
+STATE_DIRECTORY = re.compile(r"/var/lib/celery/[\w-]+")
 BUILD_SETTINGS = (
     "If a package is compiled and lacks a library or a program, install Debian's package for that on this machine, and list it in "
     "celery_app_build_packages. Otherwise check the pins, the Python version (--python) and celery_app_build_environment."
@@ -144,6 +145,18 @@ class Installation:
     def venv(self) -> Path:
         """The release's virtual environment."""
         return self.work / "release/venv"
+
+    @property
+    def home(self) -> Path:
+        """The stand-in for the state directory, which is also the services' home."""
+        return self.work / "home"
+
+    def create_state_directories(self) -> None:
+        """Create the home, with the directories that a deploy creates in the state directory."""
+        self.home.mkdir(exist_ok=True)
+        for path in map(os.path.normpath, self.writable):
+            if state := STATE_DIRECTORY.match(path):
+                (self.home / path[state.end() :].lstrip("/")).mkdir(parents=True, exist_ok=True)
 
     @property
     def writable(self) -> list[str]:
@@ -389,6 +402,7 @@ def _copy(source: Path, name: str, work: Path, answers: Answers) -> tuple[Instal
     candidates = [
         one for one in candidates if one.origin != SEARCHED or any(file.is_relative_to(one.root) for file in findings.task_files)
     ] or candidates
+    evidence.forget_other_projects(lambda name: manifests.is_in_other_project(source / name, candidates[0].file, source))
     launchers = [source / worker.near for worker in evidence.workers]
     python = answers.python or max(evidence.python[0] if evidence.python else pins.DEFAULT_PYTHON, min(DEBIAN_PYTHONS), key=Version)
     manifest = manifests.governing(candidates[0].file.parent, source, files, launchers, answers.requirements, python)

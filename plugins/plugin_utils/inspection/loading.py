@@ -17,9 +17,9 @@ from pathlib import Path
 
 from ...module_utils.builds.requirements_file import without_logins
 from ..inventories import env_file
-from ..inventories.database_variables import database_role
+from ..inventories.database_variables import database_role, is_about_database
 from .commands import SETTINGS
-from .database import has_address
+from .database import LOOPBACK, has_address, lab_login
 from .entry_points import has_own_settings, settings_modules
 from .installation import Installation
 from .search import Candidate
@@ -81,6 +81,8 @@ class Report:
     paths: dict[str, str] = field(default_factory=dict)
     database: str = ""
     database_host: str = ""
+    #: The `name`, `user` and `password` of Django's default database.
+    database_login: dict[str, str] = field(default_factory=dict)
     caches: list[str] = field(default_factory=list)
     secret_key: str = ""
     has_beat_app: bool = False
@@ -180,11 +182,10 @@ def run(installation: Installation, candidate: Candidate, variables: Mapping[str
 
 def execute(installation: Installation, candidate: Candidate, variables: Mapping[str, str], *command: str | Path) -> tuple[int, str]:
     """Run a command of the application, if possible without a network. Return its exit status and its masked output."""
-    work = installation.work
-    (work / "home").mkdir(exist_ok=True)
+    installation.create_state_directories()
     installation.set_import_path(candidate)
     environment = {**variables, "PATH": f"{installation.venv}/bin:{os.defpath}"}
-    environment |= {"HOME": str(work / "home"), "TMPDIR": str(work / "home"), "LANG": "C.UTF-8"}
+    environment |= {"HOME": str(installation.home), "TMPDIR": str(installation.home), "LANG": "C.UTF-8"}
     try:
         done = subprocess.run(  # noqa: S603
             [*(_isolation() if is_isolated(installation) else ()), *command],
@@ -269,6 +270,22 @@ def _required(
     return values, report
 
 
+def _login_variables(
+    installation: Installation, probe: Callable[[dict[str, str]], Report], values: dict[str, str], report: Report
+) -> dict[str, str]:
+    """Find the variables for those parts of Django's database login that `values` have not reached. Return them with their values."""
+    found = installation.database
+    lacking = [role for role, value in report.database_login.items() if value != lab_login(PASSWORD)[role]]
+    for name in [name for name in (*values, *report.unset) if is_about_database(name) and not found.role(name)]:
+        if not lacking:
+            break
+        login = probe(values | {name: _marker(name)}).database_login
+        if role := next((role for role in lacking if login.get(role) == _marker(name)), ""):
+            found.learned[name] = role
+            lacking.remove(role)
+    return {name: _value(name, installation) for name in found.learned}
+
+
 def load(installation: Installation, candidate: Candidate) -> Loaded:
     """Load a candidate with its most likely settings module. A failure is in the result."""
     evidence, given = installation.evidence, installation.answers.variables
@@ -296,6 +313,9 @@ def load(installation: Installation, candidate: Candidate) -> Loaded:
             break
         servers |= more
         required, plain = {name: value for name, value in attempt[0].items() if name not in servers}, attempt[1]
+    if installation.database.kind == "postgresql" and plain.database_host in LOOPBACK and not has_address(given):
+        servers |= _login_variables(installation, probe, required | servers, plain)
+        plain = probe(required | servers) if installation.database.learned else plain
     kinds = (REDIS_VARIABLE, DIRECTORY_VARIABLE, SECRET_VARIABLE)
     optional = {name: _value(name, installation) for name in plain.unset if any(kind.fullmatch(name) for kind in kinds)}
     marked = probe(required | servers | optional) if optional and not plain.error else plain

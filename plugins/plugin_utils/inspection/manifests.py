@@ -101,6 +101,12 @@ def governing(
     raise Question("requirements", problem, others)
 
 
+def is_in_other_project(file: Path, module: Path, source: Path) -> bool:
+    """Return whether a file is below a manifest that is not at or above the Celery module, such as that of a repository's manual."""
+    folders = (folder for folder in file.parents if folder.is_relative_to(source) and not module.is_relative_to(folder))
+    return any((folder / name).is_file() for folder in folders for name in (*lock_file.TOOLS, "pyproject.toml", "setup.py", "Pipfile"))
+
+
 def _lists_celery(name: str, source: Path) -> bool:
     """Return whether a file has requirements for production that include Celery or an extension of it."""
     if not re.search(r"requirements.*\.txt$", name) or DEVELOPMENT.search(name):

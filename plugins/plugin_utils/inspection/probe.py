@@ -11,6 +11,7 @@ import errno
 import gc
 import inspect
 import json
+import linecache
 import os
 import re
 import runpy
@@ -21,16 +22,33 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from importlib import import_module
 from importlib.util import find_spec
-from itertools import takewhile
 from pathlib import Path
 from pkgutil import iter_modules
-from types import SimpleNamespace
+from types import CodeType, SimpleNamespace
 from typing import Any
 
-#: Variables that are read below these files belong to a library: one that is being imported, or one with many switches of its own.
-LIBRARY = re.compile(r"importlib|/(sentry_sdk|pydantic)/")
+#: Variables that are read below these files belong to a library with many switches of its own.
+LIBRARY = re.compile(r"/(sentry_sdk|pydantic)/")
+STAR_IMPORT = re.compile(r"\bimport +\*")
 #: The modules between os.getenv() and its caller.
 ACCESSORS = (__name__, "os", "collections.abc")
+
+
+def readers() -> Iterator[CodeType]:
+    """Yield the code on whose behalf a variable is being read, innermost first.
+
+    A module reads for itself while it is imported, unless the import has a `*`. That is how settings extend those of a library.
+    """
+    is_importer = False
+    for frame, line in traceback.walk_stack(inspect.currentframe()):
+        file = frame.f_code.co_filename
+        if "importlib" in file:
+            is_importer = True
+        elif LIBRARY.search(file) or (is_importer and not STAR_IMPORT.search(linecache.getline(file, line))):
+            return
+        elif frame.f_globals.get("__name__") not in ACCESSORS:
+            is_importer = False
+            yield frame.f_code
 
 
 def watch_environment(roots: tuple[str, ...], unset: list[str], is_own: dict[str, bool]) -> None:
@@ -45,9 +63,7 @@ def watch_environment(roots: tuple[str, ...], unset: list[str], is_own: dict[str
         try:
             return original(environment, name)
         except KeyError:
-            frames = (frame for frame, _ in traceback.walk_stack(inspect.currentframe()))
-            codes = (frame.f_code for frame in frames if frame.f_globals.get("__name__") not in ACCESSORS)
-            callers = list(takewhile(lambda code: not LIBRARY.search(code.co_filename), codes))
+            callers = list(readers())
             # os.environb has the same class, and `subprocess` looks up b"PATH".
             if isinstance(name, str) and (own := [code for code in callers if code.co_filename.startswith(roots)]):
                 unset.append(name)
@@ -165,6 +181,7 @@ def describe_django() -> dict[str, Any]:
         "paths": {name: str(value) for name, value in named.items() if isinstance(value, str | Path) and str(value).startswith("/")},
         "database": database.get("ENGINE", "").rpartition(".")[2],
         "database_host": str(database.get("HOST") or ""),
+        "database_login": {role: str(database.get(role.upper()) or "") for role in ("name", "user", "password")},
         "caches": [f"{cache.get('BACKEND')} {cache.get('LOCATION')}" for cache in settings.CACHES.values()],
         "secret_key": str(values.get("SECRET_KEY")),
         "has_beat_app": "django_celery_beat" in settings.INSTALLED_APPS,

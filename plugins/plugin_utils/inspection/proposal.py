@@ -10,7 +10,6 @@ from ...module_utils.builds.build_system import builders, pyproject
 from ...module_utils.builds.project_install import has_entry_points
 from ...module_utils.host.text import one_line
 from ..inventories.application_environment import PLAIN, escaped
-from ..inventories.database_variables import database_role
 from . import broker, load_failure, native, variables, verdict, workers
 from .installation import DEBIAN_PYTHONS, Installation
 from .loading import Loaded, examine, execute, run
@@ -204,7 +203,9 @@ def _build_commands(proposal: Proposal, installation: Installation, loaded: Load
         return
     commands = []
     # An optional variable that was set only to learn its purpose will be missing on the hosts.
-    dropped = {name for name in loaded.markers if name not in (*loaded.required, *proposal.variables()) and not database_role(name)}
+    dropped = {
+        name for name in loaded.markers if name not in (*loaded.required, *proposal.variables()) and not installation.database.role(name)
+    }
     deployed = {name: value for name, value in loaded.variables.items() if name not in dropped}
     if dropped and report.static_storage:
         report = examine(installation, loaded.candidate, deployed)

@@ -14,12 +14,13 @@ from typing import Any
 from .. import paths
 from ..inventories.password_pipes import serve
 from ..syntax.containers import compose_settings
+from .database import LOOPBACK, lab_login
 from .installation import Installation
 from .load_failure import differences
 from .loading import PROBE, READ_ONLY, Loaded, Report, examine, execute, run
 from .questions import INIT, Obstacle, listed
 from .result import Proposal
-from .variables import is_writable, set_command, write_refusal
+from .variables import WRITABLE, is_writable, set_command, write_refusal
 
 #: The build commands that need neither a network nor a system package.
 TRIED_COMMAND = re.compile(r"[\w./ -]+ (collectstatic --noinput|compress)")
@@ -69,10 +70,13 @@ def rehearse(
     settings = inputs["settings"] | {name: re.sub(r"^(redis|sentinel|amqp)s?://.*", _absent_server, url) for name, url in urls.items()}
     # The stand-ins for missing variables let the check reveal further obstacles.
     variables = {name: loaded.variables[name] for name in loaded.required if proposal.obstacles}
-    variables |= {name: str(value).replace(proposal.state, str(installation.work / "home")) for name, value in inputs["variables"].items()}
+    variables |= {name: str(value).replace(proposal.state, str(installation.home)) for name, value in inputs["variables"].items()}
     installation.answers.inventory["celery_app_python_path"] = inputs["python_path"]
+    installation.answers.inventory.setdefault(WRITABLE, proposal.settings.get(WRITABLE, []))
     report = examine(installation, loaded.candidate, variables)
     _files(proposal, installation, loaded, report, variables, inputs["build_commands"])
+    if inputs["lab_password"]:
+        proposal.obstacles += lab_login_obstacles(report, str(inputs["lab_password"]))
     variables |= compose_settings(settings)
     options = [option for option in inputs["options"] if option not in ("", "--broker", "--database")]
     program = ("-P", str(PROBE)) if loaded.marked.sent else ("-m", "celery_platform.cli")
@@ -87,6 +91,15 @@ def rehearse(
         if report.error:
             obstacle = obstacle._replace(text=f"{obstacle.text}\n{differences(installation)}")
         proposal.obstacles.append(obstacle)
+
+
+def lab_login_obstacles(report: Report, password: str) -> list[Obstacle]:
+    """Return an obstacle if Django would connect to the lab's PostgreSQL with another login than the lab's."""
+    wrong = [role for role, value in report.database_login.items() if value != lab_login(password)[role]]
+    if not wrong or report.database_host not in LOOPBACK:
+        return []
+    advice = 'Set the variables for that in main.yml: the name and the user are `lab`, and the password is "{{ lab_postgresql_password }}".'
+    return [Obstacle(f"Django's settings do not have the {listed(wrong)} of the lab's database. {advice}")]
 
 
 def _files(

@@ -12,6 +12,7 @@ from ..inventories import env_file, importing
 from ..inventories.application_environment import PLAIN, SECRET
 from . import broker, commands
 from .environment import Environment
+from .installation import STATE_DIRECTORY
 from .questions import Answers
 from .workers import shared_variables
 
@@ -67,7 +68,7 @@ class Request:
         """Return the inputs of the inspection in the directory `work`. `deployed` are the variables that a deploy would set."""
         target, application = self._target, str(self.current.get("celery_app_name", ""))
         # The hosts' paths must not be created on this machine.
-        known = {name: re.sub(r"/var/lib/celery/[\w-]+", str(work), value) for name, value in target.given(deployed).items()}
+        known = {name: STATE_DIRECTORY.sub(str(work / "home"), value) for name, value in target.given(deployed).items()}
         pins = target.folder / f"{application}-pins.txt"
         return Answers(
             **self._chosen,

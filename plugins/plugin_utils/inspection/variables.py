@@ -11,20 +11,23 @@ from ..inventories import env_file, importing
 from ..inventories.application_environment import PLAIN, SECRET, URL_LISTS, escaped
 from . import database
 from .commands import SETTINGS
+from .database import LOOPBACK
 from .installation import Installation
 from .loading import DIRECTORY_VARIABLE, REDIS_VARIABLE, SECRET_VARIABLE, Loaded
 from .questions import Obstacle, listed
 from .result import Proposal
 
 BROKER, CACHE = URL_LISTS
-LOOPBACK = ("localhost", "127.0.0.1")
 REDIS_LIBRARY = re.compile(r"(aio)?redis|django_redis|channels|flask_(caching|limiter|session|socketio)|fastapi_(cache|limiter)|slowapi")
 #: The modules with which an application stores data of its own.
 REDIS_CLIENT = re.compile(r"((aio)?redis|valkey|django_redis|django_rq|rq)\b")
 REDIS_HOST = re.compile(r"(\w+_)?(REDIS|VALKEY)_?(\w+_)?(HOST|HOSTNAME|SERVER|ADDR|ADDRESS)")
 REDIS_URL = re.compile(r"redis[\w+]*://")
 #: Django's paths that the services or the build commands write to.
-WRITTEN_PATHS = ("STATIC_ROOT", "MEDIA_ROOT", "the database")
+CREATED_PATHS = ("STATIC_ROOT", "MEDIA_ROOT")
+WRITTEN_PATHS = (*CREATED_PATHS, "the database")
+#: A deploy creates the directories in this setting. Django creates those of CREATED_PATHS.
+WRITABLE = "celery_app_writable_paths"
 #: The number of unset variables that a remark lists.
 LISTED_VARIABLES = 20
 
@@ -116,7 +119,7 @@ def _database(proposal: Proposal, installation: Installation, loaded: Loaded, un
         proposal.undecided.append("Database: it is SQLite, which works on one host only.")
         return []
     if not (names or is_given or report.database not in ("", "dummy")):
-        if found.kind != "sqlite" and not report.is_django:
+        if found.kind != "sqlite" and not (report.is_django or report.error):
             proposal.unchecked.append("Database: a driver is installed, but no variable for its address was found, so it is not checked.")
         return []
     proposal.settings["celery_app_check_database"] = True
@@ -131,7 +134,7 @@ def _database(proposal: Proposal, installation: Installation, loaded: Loaded, un
         proposal.obstacles.append(Obstacle(f"{problem} Make them read it from variables, such as DB_HOST or DATABASE_URL."))
         # The address may be that of a real database.
         proposal.settings.pop("celery_app_deploy_commands", None)
-    elif answers.is_lab and found.kind != "other":
+    elif answers.is_lab and found.kind != "other" and not database.OTHER_ENGINE.search(report.database):
         _lab_database(proposal, found, names)
         if found.kind == "postgresql":
             _lab_extensions(proposal, installation, report.database)
@@ -172,6 +175,7 @@ def _others(proposal: Proposal, installation: Installation, loaded: Loaded, sett
     missing = [name for name in loaded.required if name not in settled and env_file.NAME.fullmatch(name)]
     for name in filter(DIRECTORY_VARIABLE.fullmatch, missing):
         proposal.put(PLAIN, name, f"{proposal.state}/{name.lower()}")
+        proposal.add(WRITABLE, f"{proposal.state}/{name.lower()}")
     missing = [name for name in missing if not DIRECTORY_VARIABLE.fullmatch(name)]
     if missing and installation.answers.is_lab:
         for name in missing:
@@ -227,12 +231,19 @@ def _directories(proposal: Proposal, installation: Installation, loaded: Loaded)
             kind = DIRECTORY_VARIABLE.fullmatch(variables[0])
             suffix = f"/{kind['kind'].lower()}" if kind and kind["kind"] != "DATA" else ""
             proposal.put(PLAIN, variables[0], proposal.state + suffix)
+            if suffix and setting not in CREATED_PATHS:
+                proposal.add(WRITABLE, proposal.state + suffix)
         elif setting in ("MEDIA_ROOT", "the database") and installation.directory in Path(path).parents:
             variable = "celery_app_state_folders" if setting == "MEDIA_ROOT" else "celery_app_state_files"
             proposal.add(variable, escaped(str(Path(path).relative_to(installation.directory))))
         elif setting in ("MEDIA_ROOT", "the database"):
             place, other = ("inside the release", "") if is_in_release else (path, ", or list its directory in celery_app_writable_paths")
-            proposal.unchecked.append(f"Files: {setting} is {place}, where tasks cannot write. Move it to {proposal.state}{other}.")
+            problem = f"{setting} is {place}, where tasks cannot write. Move it to {proposal.state}{other}."
+            # Many tasks store no media, but the deploy's own migration writes to the database.
+            if setting == "the database" and loaded.marked.has_migrations:
+                proposal.obstacles.append(Obstacle(f"The file of {problem}"))
+            else:
+                proposal.unchecked.append(f"Files: {problem}")
     for path in sorted(set(installation.written)):
         file = installation.directory / path
         folder = file if path.endswith("/") else file.parent
