@@ -12,6 +12,7 @@ from celery import Celery, signals
 from celery_platform._control import ping
 from support.shop import use_broker
 from support.sites import Site, cli
+from support.waiting import wait_for
 
 WORKER = "celery@one"
 
@@ -96,3 +97,33 @@ def test_commands_work_with_the_smallest_settings(site, redis_url):
         assert f"Confirmed by {WORKER}" in cli(site, "pause", "default", timeout=60).stdout
         cli(site, "resume", "default", timeout=60)
         cli(site, "queues", timeout=60)
+
+
+FAILING_BACKEND = """
+from celery import Celery
+from celery.backends.redis import RedisBackend
+
+app = Celery("shop")
+
+def refuse(*_args, **_options):
+    raise RuntimeError("no such table")
+
+RedisBackend._store_result = refuse
+
+@app.task(name="mail")
+def mail():
+    raise ValueError
+"""
+
+
+@pytest.mark.usefixtures("_broker")
+def test_failed_ping_leaves_no_dead_letter(site, redis_url):
+    site.write(FAILING_BACKEND)
+    site.set(result_backend=f"{redis_url}/1", queues='["default"]')
+
+    with site.worker(f"--hostname={WORKER}", "--concurrency=1"):
+        cli(site, "round-trip", "--timeout=3", status=1)
+        site.producer().send_task("mail", queue="default", ignore_result=True)
+        wait_for("the dead letter", lambda: "mail" in cli(site, "dead-letters", "list").stdout)
+
+        assert "celery_platform.ping" not in cli(site, "dead-letters", "list").stdout

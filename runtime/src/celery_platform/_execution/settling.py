@@ -18,6 +18,7 @@ from celery.worker.consumer import Consumer
 
 from celery_platform._brokers.errors import is_permanent, is_too_large
 from celery_platform._brokers.redis import overdraft
+from celery_platform._core.constants import PING
 from celery_platform._core.outcomes import EXPECTED
 from celery_platform._core.text import printable
 from celery_platform._dead_letters.model import DeadLetter, Original
@@ -50,6 +51,11 @@ class SettlingConsumer(Consumer):
         If the worker stops before then, the message is still unacknowledged and is redelivered.
         """
         task, id, queue = (_one_line(text) for text in (letter.task, letter.id, letter.original.queue))
+        if letter.task == PING:
+            # The sender reports the failure, and a replay would answer nobody.
+            logger.warning("Dropped the test task %s from queue %s: %s", id, queue, letter.reason)
+            settle()
+            return
         try:
             self.store.add(letter)
         except Exception as error:
