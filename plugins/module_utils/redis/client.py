@@ -145,8 +145,7 @@ class Client:
     def pipeline(self, commands: Iterable[Sequence[str | int | bytes]]) -> list[Any]:
         """Send several commands without waiting, and return their replies. Raises the first error, after all replies are read."""
         sent, replies = list(commands), []
-        for words in sent:
-            self._send(words)
+        self._send(*sent)
         for _ in sent:
             try:
                 replies.append(self._reply())
@@ -156,9 +155,12 @@ class Client:
             raise errors[0]
         return replies
 
-    def _send(self, words: Sequence[str | int | bytes]) -> None:
-        sent = [word if isinstance(word, bytes) else str(word).encode() for word in words]
-        self._connection.sendall(b"*%d\r\n" % len(sent) + b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in sent))
+    def _send(self, *commands: Sequence[str | int | bytes]) -> None:
+        pieces = []
+        for words in commands:
+            sent = [word if isinstance(word, bytes) else str(word).encode() for word in words]
+            pieces += [b"*%d\r\n" % len(sent), *(b"$%d\r\n%s\r\n" % (len(word), word) for word in sent)]
+        self._connection.sendall(b"".join(pieces))
 
     def _reply(self) -> Any:
         line = self._replies.readline()

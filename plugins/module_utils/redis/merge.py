@@ -13,7 +13,7 @@ from typing import NamedTuple
 from ..formats import layout, revoke_rules
 from ..formats import recovery_rules as rules
 from . import restored_keys, restored_letters
-from .batches import Write, write_all
+from .batches import Write, read_all, write_all
 from .client import Client, RedisError
 from .contents import RESULT, Store, application_of, databases, pages, parsed, prefix_of, scan, set_aside_entry, stores, task_id
 
@@ -116,6 +116,7 @@ class Merge:
         #: The decision for each task that is added.
         self._decisions: dict[Store, dict[int | bytes, str]] = defaultdict(dict)
         self._revokes: dict[bytes, dict[str, float]] = {}
+        self._scores: dict[Store, dict[int | bytes, float]] = {}
         self._last_failed = time.time()
         self._saved = stores(source)
         applications = {application_of(store.key) for store in self._saved}
@@ -170,12 +171,15 @@ class Merge:
         content, _ = restored_letters.unpacked(store, entry.message)
         is_revoked = revoke_rules.is_revoked(restored_letters.headers_of(content), self._revokes_of(store))
         # A held task has a negative score.
-        is_future = kind == rules.SCHEDULED and float(self._score(store, entry.field) or 0) > time.time()
+        is_future = kind == rules.SCHEDULED and self._scores_of(store).get(entry.field, 0) > time.time()
         return rules.Saved(kind, (id_,), is_revoked=is_revoked, is_future=is_future, state=state)
 
-    def _score(self, store: Store, name: int | bytes) -> bytes | None:
-        score: bytes | None = self._source("ZSCORE", store.index_key, name)
-        return score
+    def _scores_of(self, store: Store) -> dict[int | bytes, float]:
+        """Return the scores in a saved store's index. Its database must be selected."""
+        if store not in self._scores:
+            found = self._source("ZRANGE", store.index_key, 0, -1, "WITHSCORES")
+            self._scores[store] = dict(zip(found[::2], map(float, found[1::2]), strict=True))
+        return self._scores[store]
 
     def _revokes_of(self, store: Store) -> dict[str, float]:
         """Return the Unix times of an application's revokes in the backup, in the target and in the history."""
@@ -232,27 +236,28 @@ class Merge:
                 for name in filter(decisions.__contains__, page):
                     yield [("ZADD", index, "NX", since, member), ("RPUSH", store.key, page[name])]
             return
-        for name, message, score in self._oldest_first(store):
+        for name, message in self._oldest_first(store):
             if decisions[name] == rules.RESTORED:
                 yield self._as_letter(store, name, message)
-            elif decisions[name] == rules.DOUBTFUL:
-                yield [("HSET", store.key, name, restored_letters.doubtful(message)), ("ZADD", store.index_key, "NX", score, name)]
-            else:
-                yield [("HSET", store.key, name, message), ("ZADD", store.index_key, "NX", score, name)]
+                continue
+            stored = restored_letters.doubtful(message) if decisions[name] == rules.DOUBTFUL else message
+            score = self._scores_of(store).get(name, 0)
+            yield [("HSET", store.key, name, stored), ("ZADD", store.index_key, "NX", repr(score), name)]
 
-    def _oldest_first(self, store: Store) -> Iterator[tuple[int | bytes, bytes, bytes]]:
-        """Yield the position or field, the message and the score of each missing task, in the order of their delivery."""
+    def _oldest_first(self, store: Store) -> Iterator[tuple[int | bytes, bytes]]:
+        """Yield the position or field and the message of each missing task, in the order of their delivery."""
         wanted = self._decisions[store]
         if store.index_key:
-            scores = {name: self._score(store, name) or b"0" for name in wanted}
-            for name in sorted(scores, key=lambda name: (float(scores[name]), name)):
-                yield name, self._source("HGET", store.key, name), scores[name]
+            scores = self._scores_of(store)
+            names = sorted(wanted, key=lambda name: (scores.get(name, 0), name))
+            yield from zip(names, read_all(self._source, (("HGET", store.key, name) for name in names)), strict=True)
             return
         # LINDEX would walk the list for each task. A full rotation leaves the temporary server's list as it was.
-        for position in reversed(range(self._source("LLEN", store.key))):
-            message = self._source("LMOVE", store.key, store.key, "RIGHT", "LEFT")
+        positions = range(self._source("LLEN", store.key))[::-1]
+        rotation = read_all(self._source, (("LMOVE", store.key, store.key, "RIGHT", "LEFT") for _ in positions))
+        for position, message in zip(positions, rotation, strict=True):
             if position in wanted:
-                yield position, message, b"0"
+                yield position, message
 
     def _as_letter(self, store: Store, name: int | bytes, message: bytes) -> Write:
         self._last_failed += rules.ORDER_STEP

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from itertools import islice
 
 from ..formats import layout
-from .batches import Command, Write
+from .batches import MOST_REPLIES, Command, Write
 from .client import Client
 from .contents import OWN_PREFIX, parsed, prefix_of
 
@@ -29,8 +29,6 @@ KINDS = {
     TRANSIENT: f"({'|'.join(layout.RESERVED_WORDS)}):|_kombu[.]|celeryev[.]|.*[.]pidbox|unacked|{layout.DEAD_LETTER_INDEX}",
 }
 PATTERN = re.compile("|".join(f"(?P<{kind}>{pattern})" for kind, pattern in KINDS.items()).encode())
-#: Keys whose existence one round trip checks.
-PAGE = 100
 
 
 def kind_of(key: bytes) -> str:
@@ -50,13 +48,15 @@ class Keys:
     def missing(self, keys: Iterable[bytes], merges: bool = False) -> Iterator[Write]:
         """Yield a write for each key that the target lacks. With `merges`, a key that it has gains the missing members."""
         remaining = iter(keys)
-        while page := list(islice(remaining, PAGE)):
+        while page := list(islice(remaining, MOST_REPLIES)):
             saved = self._source.pipeline(("TYPE", key) for key in page)
             live = self._target.pipeline(("TYPE", key) for key in page)
             deadlines = self._source.pipeline(("PEXPIRETIME", key) for key in page)
-            for key, kind, live_kind, deadline in zip(page, saved, live, deadlines, strict=True):
+            # MGET answers with None for a key of another type.
+            values = self._source("MGET", *page)
+            for key, kind, live_kind, deadline, value in zip(page, saved, live, deadlines, values, strict=True):
                 if live_kind == "none":
-                    write = self._copy(key, kind, deadline)
+                    write = self._copy(key, kind, deadline, value)
                 elif merges and live_kind == kind:
                     write = self._members(key, kind)
                 else:
@@ -64,11 +64,10 @@ class Keys:
                 if write:
                     yield write
 
-    def _copy(self, key: bytes, kind: str, deadline: int) -> Write:
-        if kind == "string":
+    def _copy(self, key: bytes, kind: str, deadline: int, value: bytes | None) -> Write:
+        if value is not None:
             expiry = ("PXAT", deadline) if deadline > 0 else ()
-            value = self._source("GET", key)
-            return [] if value is None else [("SET", key, value, "NX", *expiry)]
+            return [("SET", key, value, "NX", *expiry)]
         commands = self._members(key, kind)
         if commands and deadline > 0:
             commands.append(("PEXPIREAT", key, deadline, "NX"))
