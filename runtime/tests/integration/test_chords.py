@@ -183,6 +183,34 @@ def test_body_becomes_a_dead_letter_if_the_chord_has_lost_its_results(site, redi
     assert (lines(site, "reports"), len(lines(site, "errbacks"))) == ([], 1)
 
 
+SEND_IGNORING_MEMBER = """
+from celery_platform.worker import app
+from celery import chord
+app.backend.store_result("B", ["earlier", 0], "SUCCESS")
+chord([app.signature("quiet", task_id="B", expires={expires})], app.signature("report", task_id="body")).delay()
+"""
+QUIET = """
+@app.task(name="quiet", ignore_result=True)
+def quiet():
+    raise ValueError
+"""
+
+
+@pytest.mark.parametrize("expires", [None, pytest.param(-1, marks=pytest.mark.slow)])
+def test_earlier_success_does_not_stand_for_an_unstored_failure(site, redis_url, expires):
+    site.write(EXPORTS + QUIET)
+    site.set(broker_url=f"{redis_url}/0", key_prefix="shop:", result_backend="django-db")
+    (site.folder / "site_settings.py").write_text(SQLITE)
+    site.environment["DJANGO_SETTINGS_MODULE"] = "site_settings"
+    site.run("python", "-m", "django", "migrate")
+    site.run("python", "-c", SEND_IGNORING_MEMBER.format(expires=expires))
+
+    with site.worker("--without-mingle"):
+        wait_for("the chord's end", lambda: "its chord cannot complete" in site.log() or lines(site, "reports"), why=site.log)
+
+    assert lines(site, "reports") == []
+
+
 CLEAN_UP = """
 from datetime import timedelta
 from celery_platform.worker import app
