@@ -215,6 +215,18 @@ def test_deploy_reports_a_loss_until_it_is_accepted(site):
 
 
 @pytest.mark.slow
+def test_deploy_reports_the_loss_of_a_broker_that_the_limit_excludes(site):
+    deploy = ("../stages/identity", "playbooks/stages/data.yml", "--limit=app")
+    server = {"address": "127.0.0.1", "port": site.variables["redis_port"], "passwords": ["secret"], "tls": {}}
+    (site.folder / "etc/celery-platform-checks.json").write_text(json.dumps({"expected": {"servers": {"redis": server}}}))
+    assert "lost" not in site.run(*deploy)
+
+    site.redis.flushall()
+
+    assert "Redis has lost its data" in site.run(*deploy, fails=True)
+
+
+@pytest.mark.slow
 def test_tasks_of_redis_are_not_restored_for_an_application_on_rabbitmq(site):
     variables = site.folder / "inventory/group_vars/all.yml"
     variables.parent.mkdir(exist_ok=True)
