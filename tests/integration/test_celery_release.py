@@ -437,6 +437,7 @@ def test_the_tests_of_the_runtime_do_not_make_another_release(source: Path, runt
         ({"pyproject.toml": "[tool.ruff]\nline-length = 140\n"}, True, False),
         ({"pyproject.toml": '[project]\nname = "shop"\n'}, True, False),
         ({"pyproject.toml": "[tool.ruff]\nline-length = 140\n", "setup.py": ""}, True, True),
+        ({"pyproject.toml": '[project]\nname = "shop"\n[tool.uv]\npackage = true\n'}, True, True),
         ({"setup.py": ""}, True, True),
         ({"setup.py": ""}, False, False),
     ],

@@ -23,11 +23,13 @@ def is_no_package(source: Path) -> bool:
 
 
 def builders(source: Path) -> list[str] | None:
-    """Return a project's build requirements, or None if it has neither a [build-system] table nor a setup.py."""
+    """Return a project's build requirements, or None if it has no [build-system] table, no setup.py and no `package` for uv."""
     if is_no_package(source):
         return None
-    build = pyproject(source).get("build-system")
-    if build is None and (source / "setup.py").is_file():
+    document = pyproject(source)
+    build = document.get("build-system")
+    is_package_for_uv = document.get("tool", {}).get("uv", {}).get("package") is True
+    if build is None and (is_package_for_uv or (source / "setup.py").is_file()):
         return list(DEFAULT_BUILDERS)
     if build is None:
         return None

@@ -29,7 +29,7 @@ celery_app_include: []
 # Directories in the source, such as src, to add to the import path. The source's root is always included.
 celery_app_python_path: []
 # Whether to install the source into the virtual environment, so that its version and entry points can be found. Applies if the source has a
-# setup.py, or a build-system table in pyproject.toml.
+# setup.py, or a build-system table or `tool.uv.package = true` in pyproject.toml.
 celery_app_install: true
 # How the services run. `service` runs them directly on the host. `container` runs them in Podman containers managed by systemd, and
 # requires Debian 13 or later. Choices: service, container.

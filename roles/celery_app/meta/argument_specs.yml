@@ -135,7 +135,7 @@ argument_specs:
       celery_app_install:
         description: >-
           Whether to install the source into the virtual environment, so that its version and entry points can be found. Applies if the
-          source has a setup.py, or a build-system table in pyproject.toml.
+          source has a setup.py, or a build-system table or C(tool.uv.package = true) in pyproject.toml.
         type: bool
         default: true
       celery_app_user:
