@@ -265,7 +265,11 @@ class RabbitStore(DocumentStore):
         address = (queue.exchange, queue.routing_key) if queue else (original.exchange, original.routing_key)
         if delay:
             address = (level_name(MAX_LEVEL), calculate_routing_key(min(math.ceil(delay), MAX_DELAY), address[1]))
-        self.publish(original.body, exchange=address[0], routing_key=address[1], declare=[queue] if queue else [], **copy_options(original))
+        self.publish_copy(original, exchange=address[0], routing_key=address[1], declare=[queue] if queue else [])
+
+    def publish_copy(self, original: Original, **options: Any) -> None:
+        """Publish a message's body, headers and properties to the address in `options`."""
+        self.publish(original.body, **options, **copy_options(original))
 
 
 def windowed(store: object, items: Iterable[Item], write: Callable[[Item], Result]) -> Iterator[tuple[Item, Result]]:
