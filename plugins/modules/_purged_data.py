@@ -71,7 +71,9 @@ def count_redis(module: AnsibleModule) -> Counter[tuple[str, str]] | None:
 
 def count_rabbitmq(module: AnsibleModule) -> Counter[tuple[str, str]]:
     """Return the counts by vhost and kind. Raises RabbitError."""
-    output = Rabbit(module, module.params["rabbitmq"])("eval", script(programs.COUNT_MESSAGES), seconds=rabbitmq_survey.TIMEOUT)
+    output = Rabbit(module, module.params["rabbitmq"])(
+        "eval", script(programs.READY_COUNT, programs.COUNT_MESSAGES), seconds=rabbitmq_survey.TIMEOUT
+    )
     found: Counter[tuple[str, str]] = Counter()
     for encoded, state, count in re.findall(r"(?m)^queue (\S*) (.+) (\d+)$", output):
         # The name must be usable in --abandon.

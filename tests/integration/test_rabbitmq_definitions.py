@@ -283,7 +283,7 @@ def test_queue_that_receives_a_task_after_the_comparison_is_kept(rabbitmq: tuple
             connection.default_channel.queue_declare(name, durable=True, auto_delete=False, arguments={"x-queue-type": "quorum"})
         connection.default_channel.basic_publish(Message("task"), routing_key="filled")
 
-    outcome = control("eval", script(programs.REMOVE_QUEUES, User="test", Keys=[(vhost, "empty"), (vhost, "filled")]))
+    outcome = control("eval", script(programs.READY_COUNT, programs.REMOVE_QUEUES, User="test", Keys=[(vhost, "empty"), (vhost, "filled")]))
 
     assert outcome.replace(" ", "") == "[{ok,0},full]"
 

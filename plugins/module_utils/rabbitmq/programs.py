@@ -17,12 +17,20 @@ Applied = fun({_, Node} = Replica) ->
         _ -> -1 end end
 """
 
+#: Defines ReadyCount(Queue), which fails if a quorum queue does not answer. RabbitMQ's own `stat` then returns 0.
+READY_COUNT = r"""
+ReadyCount = fun(Queue) -> case amqqueue:get_type(Queue) of
+    rabbit_quorum_queue -> {ok, {_, {Ready, _}}, _} = ra:local_query(amqqueue:get_pid(Queue), fun rabbit_fifo:query_stat/1, 20000), Ready;
+    _ -> element(2, rabbit_amqqueue:stat(Queue)) end end
+"""
+
 #: Prints a line for each queue of each vhost: the vhost in base64, the queue's state, and its messages, including unacknowledged ones.
-#: RabbitMQ updates a quorum queue's counts every five seconds, so `stat` is asked too. Exclusive queues end with their clients anyway.
+#: RabbitMQ updates a quorum queue's counts every five seconds, so the queue is asked too. Exclusive queues end with their clients anyway.
+#: Needs READY_COUNT.
 COUNT_MESSAGES = r"""
 [begin
-    {ok, Ready, _} = rabbit_amqqueue:stat(Queue),
     [{_, State}, {_, All}] = rabbit_amqqueue:info(Queue, [state, messages]),
+    Ready = case lists:member(State, [running, idle, flow]) of true -> ReadyCount(Queue); false -> 0 end,
     Count = lists:max([0 | [Number || Number <- [Ready, All], is_integer(Number)]]),
     io:format("queue ~s ~w ~b~n", [base64:encode(VHost), State, Count])
  end || VHost <- rabbit_vhost:list_names(), Queue <- rabbit_amqqueue:list(VHost), amqqueue:get_exclusive_owner(Queue) =:= none],
@@ -188,13 +196,13 @@ QUEUE_LEADERS = r"""
 """
 
 #: Returns the consumers and the state of each queue in Keys, and whether it is empty; null for a missing queue.
-#: RabbitMQ updates a quorum queue's counts every five seconds, so `stat` is asked too. That call omits unacknowledged messages.
+#: RabbitMQ updates a quorum queue's counts every five seconds, so the queue is asked too. Needs READY_COUNT.
 QUEUE_STATES = r"""
 [case rabbit_amqqueue:lookup(rabbit_misc:r(VHost, queue, Name)) of
     {ok, Queue} ->
         try
             [{_, Messages}, {_, Consumers}, {_, State}] = rabbit_amqqueue:info(Queue, [messages, consumers, state]),
-            [Consumers, atom_to_list(State), Messages + element(2, rabbit_amqqueue:stat(Queue)) =:= 0]
+            [Consumers, atom_to_list(State), Messages + ReadyCount(Queue) =:= 0]
         catch _:_ -> [0, "down", false] end;
     _ -> null end
  || {VHost, Name} <- Keys]
@@ -214,10 +222,10 @@ REMOVE_EXCHANGES = r"""
  || {VHost, Name} <- Keys]
 """
 
-#: Removes each queue in Keys that is still empty, as User. rabbitmqctl cannot check that for a quorum queue.
+#: Removes each queue in Keys that is still empty, as User. rabbitmqctl cannot check that for a quorum queue. Needs READY_COUNT.
 REMOVE_QUEUES = r"""
 [case rabbit_amqqueue:lookup(rabbit_misc:r(VHost, queue, Name)) of
-    {ok, Queue} -> case rabbit_amqqueue:stat(Queue) of {ok, 0, _} -> rabbit_amqqueue:delete(Queue, false, false, User); _ -> full end;
+    {ok, Queue} -> case ReadyCount(Queue) of 0 -> rabbit_amqqueue:delete(Queue, false, false, User); _ -> full end;
     _ -> gone end
  || {VHost, Name} <- Keys]
 """
@@ -357,7 +365,7 @@ done
 """
 
 #: Prints a line `queue` for each task queue, and a line `message` for each message that was read. Fields are in base64.
-#: The last message is read first, because consumers move the others towards the front. Needs PEEK.
+#: The last message is read first, because consumers move the others towards the front. Needs PEEK and READY_COUNT.
 #: OnlyVHost: the vhost to read, or <<>> for all vhosts that have the policy Mark.
 #: Queues, QueuePattern, ExchangePrefix: a queue is read if it is listed, if its name matches, or if an exchange is named after it.
 #: DeadLetters: the queues of dead letters. MostRead: messages per queue. TaskBytes, LetterBytes: bytes of each body.
@@ -379,8 +387,8 @@ IsOwn = fun(VHost, Name) ->
     lists:member(Name, DeadLetters ++ Queues) orelse re:run(Name, QueuePattern) =/= nomatch
     orelse element(1, rabbit_exchange:lookup(rabbit_misc:r(VHost, exchange, <<ExchangePrefix/binary, Name/binary>>))) =:= ok end,
 [begin
-    {ok, Ready, _} = rabbit_amqqueue:stat(Queue),
     [{_, State}, {_, Held}] = rabbit_amqqueue:info(Queue, [state, messages_unacknowledged]),
+    Ready = case State of running -> ReadyCount(Queue); _ -> 0 end,
     Counts = [integer_to_binary(if is_integer(Count) -> Count; true -> 0 end) || Count <- [Ready + Unforwarded(Queue), Held]],
     Print("queue", [VHost, Name, atom_to_binary(State) | Counts]),
     [Read(Queue, VHost, Name, Position) || Position <- lists:seq(min(Ready, MostRead), 1, -1)]

@@ -81,6 +81,7 @@ def count(rabbit: Rabbit, tally: Tally, vhost: str | None, queues: Iterable[str]
     """
     program = script(
         programs.PEEK,
+        programs.READY_COUNT,
         programs.SURVEY_TASKS,
         OnlyVHost=vhost or "",
         Mark=mark,

@@ -12,7 +12,9 @@ import amqp
 import pytest
 import redis
 from ansible_collections.celery_platform.stack.plugins.module_utils.backups import data_identity, rabbitmq_tasks
+from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq import programs
 from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.cli import Rabbit
+from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.erlang import script
 from ansible_collections.celery_platform.stack.plugins.modules import redis_load
 from kombu import Connection
 
@@ -181,7 +183,8 @@ def test_backup_has_countdowns_that_move_while_it_reads(site: Site, restricted_r
 
 
 @pytest.mark.slow
-def test_backup_waits_for_a_queue_that_answers_late(rabbitmq: tuple[str, Callable[..., str]], rabbit: Rabbit) -> None:
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_queue_that_answers_late_is_not_taken_for_empty(rabbitmq: tuple[str, Callable[..., str]], rabbit: Rabbit, is_removed: bool) -> None:
     url, vhost = rabbitmq[0], rabbitmq[0].rpartition("/")[2]
     with Connection(url, password="guest") as connection:
         declare(connection.default_channel, "mail")
@@ -191,6 +194,8 @@ def test_backup_waits_for_a_queue_that_answers_late(rabbitmq: tuple[str, Callabl
         spawn(fun() -> erlang:suspend_process(whereis(element(1, amqqueue:get_pid(Queue)))), timer:sleep(10000) end), ok."""
     rabbit("eval", suspend)
 
+    if is_removed:
+        assert "full" in rabbit("eval", script(programs.READY_COUNT, programs.REMOVE_QUEUES, User="test", Keys=[(vhost, "mail")]))
     assert [task.id for task in rabbitmq_tasks.read(rabbit, vhost, ["mail"], [])] == ["one"]
 
 

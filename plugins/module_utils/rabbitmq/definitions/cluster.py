@@ -80,4 +80,4 @@ class Cluster:
     def _run(self, program: str, keys: list[Key]) -> list[str]:
         """Run an Erlang program for these keys in batches, and return the printed result of each batch."""
         batches = (keys[first : first + BATCH] for first in range(0, len(keys), BATCH))
-        return [self.rabbit("eval", script(program, User="ansible", Keys=batch)) for batch in batches]
+        return [self.rabbit("eval", script(programs.READY_COUNT, program, User="ansible", Keys=batch)) for batch in batches]
