@@ -311,6 +311,8 @@ def test_held_tasks_are_returned_counted_kept_and_discarded(
         # With a leading option, the fixture runs rabbitmqctl, which returns the printed lines too.
         return control("--quiet", *arguments)
 
+    rabbit.node = "test"
+
     def queued() -> list[tuple[str, str, int]]:
         rabbitmq_survey.count(rabbit, tally := stored_items.Tally(), "lanes", queues, "celery-platform")
         return [(row["queue"], row["task"], row["count"]) for row in tally.rows() if row["kind"] == "queued"]
