@@ -734,3 +734,12 @@ def test_lab_gives_no_postgresql_to_another_engine(tmp_path):
 
     assert "lab_postgresql_password" not in found.settings
     assert [obstacle.command for obstacle in found.obstacles] == ["celery-stack variables set DB_HOST=VALUE"]
+
+
+def test_failure_names_the_variables_that_only_the_launch_files_set(tmp_path):
+    script = "export JOBS_ENABLED=true UNUSED=1\ncelery -A shop worker\n"
+    files = application("os.getenv('OTHER')", "if not os.getenv('JOBS_' + 'ENABLED'): raise RuntimeError('no instance')")
+
+    (obstacle,) = inspect(tmp_path, files | {"start.sh": script}).obstacles
+
+    assert "that your launch files set: JOBS_ENABLED\n" in obstacle.text

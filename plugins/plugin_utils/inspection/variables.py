@@ -201,6 +201,7 @@ def failure_evidence(installation: Installation, loaded: Loaded) -> str:
     withheld = {name for worker in installation.evidence.workers for name in worker.withheld} - loaded.variables.keys()
     lines = {
         "Unset variables that it read, the last one first": escaped_list(unset, LISTED_VARIABLES),
+        "Unset variables that your launch files set": listed(installation.evidence.variables.keys() & unset, LISTED_VARIABLES),
         "It was loaded with stand-ins for": listed(loaded.required),
         "Variables of --env-file that were not imported": listed(installation.answers.env_file.keys() - loaded.variables.keys()),
         "Variables of the command that must come from --env-file or `celery-stack variables set`": listed(withheld),
