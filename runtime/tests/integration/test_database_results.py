@@ -2,10 +2,13 @@
 
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
+from celery import Celery
 
+from celery_platform._results import ordering
 from support.postgres import postgres
 from support.sites import wait_for
 
@@ -71,3 +74,12 @@ def test_result_is_stored_after_a_database_restart(site, redis_url, postgres, pa
     setup = "import django; django.setup(); " if library == "django" else ""
     assert site.run("python", "-c", f"{setup}from shop import app; print(app.AsyncResult({id!r}).result)").stdout == "7\n"
     assert ran.read_text().split() == ["started", "ended"]
+
+
+def test_date_in_postgresql_does_not_depend_on_the_time_zones(postgres):
+    url = f"db+postgresql+psycopg2://postgres@127.0.0.1:{postgres.port}/postgres?options=-ctimezone%3DAsia/Tokyo"
+    app = Celery(set_as_current=False, backend=url)
+    app.conf.timezone = "America/Lima"
+    app.backend.mark_as_done("dated", 1)
+
+    assert ordering.stored_at(app.backend, app.backend.get_task_meta("dated")) == pytest.approx(time.time(), abs=600)

@@ -4,6 +4,7 @@ import time
 from types import SimpleNamespace
 
 import pytest
+from celery import Celery
 from celery.app.task import Context
 
 from celery_platform._core.revoke_rules import CREATED_HEADER
@@ -108,3 +109,12 @@ def test_main_process_disregards_earlier_states(clock, is_redelivered, state, ex
 @pytest.mark.parametrize(("of_task", "of_call", "expected"), [(False, False, False), (False, True, True), (True, True, True)])
 def test_call_can_ignore_its_result(of_task, of_call, expected):
     assert ordering.ignores_success(SimpleNamespace(ignore_result=of_task, request=Context(ignore_result=of_call))) is expected
+
+
+@pytest.mark.parametrize("zone", ["UTC", "Asia/Tokyo", "America/Lima"])
+def test_date_in_sqlite_does_not_depend_on_the_time_zone(tmp_path, zone):
+    app = Celery(set_as_current=False, backend=f"db+sqlite:///{tmp_path}/results")
+    app.conf.timezone = zone
+    app.backend.mark_as_done("id", 1)
+
+    assert ordering.stored_at(app.backend, app.backend.get_task_meta("id")) == pytest.approx(time.time(), abs=600)

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import math
 import time
-from datetime import UTC, datetime
 from enum import StrEnum
 
 from celery.worker.control import inspect_command
@@ -22,12 +21,6 @@ RETRY_INTERVAL = 5
 REPLY_TIMEOUT = 1
 #: Number of recently finished attempts that a worker remembers. They take a few MB.
 MAX_FINISHED = 10_000
-
-
-def timestamp(when: datetime | str) -> float:
-    """Convert a result's date to Unix time. A naive date is taken as UTC."""
-    moment = datetime.fromisoformat(when) if isinstance(when, str) else when
-    return (moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp()
 
 
 class AttemptState(StrEnum):

@@ -30,10 +30,11 @@ from celery_platform._core.outcomes import FAILED, REJECTED
 from celery_platform._dead_letters.model import INVALID, PARKED_HEADER, UNDECODABLE, UNKNOWN_TASK, UNREADABLE_ERRORS, DeadLetter, Original
 from celery_platform._dead_letters.selection import store_for
 from celery_platform._execution import unusable
-from celery_platform._execution.attempts import REPLY_TIMEOUT, AttemptState, local_state, timestamp
+from celery_platform._execution.attempts import REPLY_TIMEOUT, AttemptState, local_state
 from celery_platform._execution.pausing import queue_by_tag
 from celery_platform._execution.request import CountedRequest, Failure, TooEarly
 from celery_platform._execution.settling import TRIES_BEFORE_PARKING, SettlingConsumer
+from celery_platform._results import ordering
 from celery_platform.settings import Settings
 
 if TYPE_CHECKING:
@@ -182,7 +183,7 @@ class CountingConsumer(SettlingConsumer):
         states, failure = {local_state(**query)}, None
         try:
             result = self.app.backend._get_task_meta_for(id)
-            if result["status"] in (SUCCESS, FAILURE, REVOKED) and timestamp(result["date_done"]) >= since:
+            if result["status"] in (SUCCESS, FAILURE, REVOKED) and ordering.stored_at(self.app.backend, result) >= since:
                 if result["status"] != FAILURE:
                     return AttemptState.ENDED, None
                 failure = Failure(FAILED, result["result"], result["traceback"])

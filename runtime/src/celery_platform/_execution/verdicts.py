@@ -99,8 +99,12 @@ class _JudgedRequest(Request):
 
     def _success_was_stored(self) -> Any:
         success = super()._success_was_stored()
-        # Celery 5.7 would drop a killed task whose ID has had an earlier success.
-        if not success or ordering.stored_at(self.task.backend, success) < (self.time_start or 0):
+        try:
+            # Celery 5.7 would drop a killed task whose ID has had an earlier success.
+            if not success or ordering.stored_at(self.task.backend, success) < (self.time_start or 0):
+                return False
+        except Exception:
+            # As in Celery's own lookup, an error of the backend means that no success is known.
             return False
         outcomes.record(self, outcomes.SUCCEEDED)
         return success

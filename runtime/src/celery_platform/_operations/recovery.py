@@ -33,6 +33,7 @@ from celery_platform._dead_letters.model import UNREADABLE_ERRORS, DeadLetter, O
 from celery_platform._dead_letters.rabbitmq_store import RabbitStore, windowed
 from celery_platform._dead_letters.store import DocumentStore, Store
 from celery_platform._operations import backlog, old_set_aside, transfer
+from celery_platform._results import ordering
 from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.dead_letters")
@@ -187,7 +188,9 @@ class Restore:
             backend = self._app.backend
             if isinstance(backend, DisabledBackend):
                 return ""
-            return rules.state_since(backend.get_task_meta(id_, cache=False), self._situation.taken)
+            stored = backend.get_task_meta(id_, cache=False)
+            # An older state belongs to an earlier use of the ID.
+            return str(stored["status"]) if ordering.stored_at(backend, stored) > self._situation.taken else ""
         except UNREADABLE_ERRORS as error:
             self._reads_results = not isinstance(error, OSError)
         except Exception as error:

@@ -87,16 +87,34 @@ def since(request: object, state: str) -> float:
 
 
 def stored_at(backend: Backend, stored: Mapping[str, Any]) -> float:
-    """Return the Unix time of a stored state, or 0 if the backend has none."""
+    """Return the Unix time of a stored state, or 0 if the backend has none. With PostgreSQL, it raises SQLAlchemy's errors."""
     moment = stored.get("date_done")
     if not moment:
         return 0
     if isinstance(moment, str):
         moment = datetime.fromisoformat(moment)
-    # Django's naive dates are in local time, and Celery's are in UTC.
-    if moment.tzinfo is None and not hasattr(backend, "TaskModel"):
-        moment = moment.replace(tzinfo=UTC)
+    if moment.tzinfo is None:
+        moment = _with_zone(backend, moment, stored["status"])
     return float(moment.timestamp())
+
+
+def _with_zone(backend: Backend, moment: datetime, state: str) -> datetime:
+    """Return the naive date of a stored state with the time zone in which it was written."""
+    if hasattr(backend, "TaskModel"):
+        # Django without USE_TZ stores local time.
+        return moment.astimezone()
+    if not hasattr(backend, "task_cls"):
+        return moment.replace(tzinfo=UTC)
+    if backend.url.startswith("postgresql"):
+        from sqlalchemy import DateTime, cast, select
+
+        # PostgreSQL has converted the date to its own time zone.
+        with backend.ResultSession() as session:
+            zoned: datetime = session.scalar(select(cast(moment, DateTime(timezone=True))))
+        return zoned
+    # Other databases drop the zone. Since 5.5, Celery dates a final state in the application's time zone.
+    written = backend._get_result_meta(None, state, None, None, format_date=False)["date_done"]
+    return moment.replace(tzinfo=written.tzinfo if written else UTC)
 
 
 def backdate(backend: Backend, task_id: str, moment: float) -> None:
