@@ -2,14 +2,22 @@
 
 import base64
 import time
+from contextlib import nullcontext
+from dataclasses import replace
 from types import SimpleNamespace
 
 import amqp
 import pytest
 from celery import Celery
+from click.testing import CliRunner
 
 from celery_platform._core import recovery_rules as rules
+from celery_platform._core.revoke_rules import CREATED_HEADER
+from celery_platform._dead_letters.store import DocumentStore
 from celery_platform._operations import recovery
+from celery_platform.cli.commands import dead_letters
+
+FUTURE = "2999-01-01T00:00:00+00:00"
 
 
 @pytest.fixture
@@ -50,3 +58,52 @@ def test_only_a_result_since_the_backup_skips_a_task(app, restore, zone, backup_
     app.backend.mark_as_failure("id", KeyError())
 
     assert restore([task()], taken=time.time() - backup_age)[0] == {decision: 1}
+
+
+@pytest.mark.parametrize(
+    ("lines", "facts", "decisions"),
+    [
+        ([task(), task()], {}, {"restored": 1, "present": 1}),
+        ([task(), task(retries=1)], {}, {"restored": 2}),
+        ([task(**{CREATED_HEADER: 1}), task(**{CREATED_HEADER: 2})], {}, {"restored": 2}),
+        ([task(), task(retries=1)], {"present": ["id"]}, {"restored": 1, "present": 1}),
+        ([task(eta=FUTURE)], {}, {"scheduled": 1}),
+        ([task(eta=FUTURE, queue="removed")], {}, {"restored": 1}),
+        ([task(eta=FUTURE)], {"revoked": ["id"]}, {"revoked": 1}),
+        ([rules.line(rules.REVOKE, revoke='"id"', time=100), task(**{CREATED_HEADER: 50})], {}, {"revoked": 1}),
+        ([rules.line(rules.REVOKE, revoke='"id"', time=100), task(**{CREATED_HEADER: 150})], {}, {"restored": 1}),
+        ([task()], {"only_dead_letters": True}, {}),
+    ],
+)
+def test_decisions(restore, lines, facts, decisions):
+    assert restore(lines, **facts)[0] == decisions
+
+
+def test_restored_tasks_keep_their_order_and_have_separate_keys(restore):
+    _, letters = restore([task(retries=number) for number in range(3)])
+
+    assert [letter.retries for letter in sorted(letters, key=lambda letter: letter.failed)] == [0, 1, 2]
+    assert len({letter.key for letter in letters}) == 3
+
+
+@pytest.mark.parametrize(("reason", "expected"), [("restored", [2, FUTURE, FUTURE]), ("failed", [0, None, None])])
+def test_only_a_restored_task_is_replayed_with_its_retries_and_times(restore, reason, expected):
+    _, [letter] = restore([task(retries=2, eta=FUTURE, expires=FUTURE)], is_lost=False)
+
+    headers = replace(letter, reason=reason).to_replay().headers
+
+    assert [headers["retries"], headers["eta"], headers["expires"]] == expected
+
+
+@pytest.mark.parametrize(("reason", "selected"), [(None, ["new"]), ("restored", ["waiting"]), ("failed", ["saved", "new"])])
+def test_replay_of_all_needs_a_reason_for_the_letters_of_a_backup(app, restore, monkeypatch, reason, selected):
+    _, [template] = restore([task()])
+    saved, new = (replace(template, id=id, reason="failed") for id in ("saved", "new"))
+    _, letters = restore([rules.line(rules.DEAD_LETTERS, document=DocumentStore(app).write(saved)), task("waiting")])
+    replayed = []
+    store = SimpleNamespace(each=lambda _: [*letters, new], replay=lambda ids, _: replayed.extend(ids) or len(ids))
+    monkeypatch.setattr(dead_letters, "open_deployment", lambda: nullcontext((app, store)))
+
+    result = CliRunner().invoke(dead_letters.replay, ["--all", "--yes", *(["--reason", reason] if reason else [])])
+
+    assert (result.exit_code, replayed) == (0, selected)
