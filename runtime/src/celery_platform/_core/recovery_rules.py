@@ -89,14 +89,16 @@ def decide(saved: Saved, situation: Situation) -> str:
         return REVOKED
     if saved.state in FINAL_STATES:
         return FINISHED
-    # The task has become a dead letter since, by failing or through an earlier restore.
+    is_still_scheduled = saved.is_future and situation.is_lost
+    # The task has become a dead letter since, by failing or through an earlier restore. If it is not yet due, that dead letter is more
+    # likely from another use of its ID.
     if removal := _removal(saved, situation):
-        return removal
+        return RESTORED if is_still_scheduled else removal
     if not saved.has_place:
         return RESTORED
     if saved.kind == SET_ASIDE:
         return SET_ASIDE
-    if saved.is_future and situation.is_lost:
+    if is_still_scheduled:
         return SCHEDULED
     return RESTORED
 
