@@ -153,6 +153,8 @@ def test_ordering_cycle_is_found_through_other_units():
         ('sh tag.sh "$(date)"', ["$("]),
         ('ssh web "tag $(date) $HOME"', []),
         ('mysql -e "ANALYZE TABLE `order`"', []),
+        ('node -e "console.log(`built`)"', []),
+        ('sed -i -e "s/REV/`git describe`/" version.py', ["`"]),
         ('mysql --execute="ANALYZE TABLE `order` $URL"', ["$URL"]),
         ("tailwindcss --content templates/**/*.html", []),
         ("rm static/**/*.map", ["*"]),

@@ -26,8 +26,8 @@ FILE_PATTERN = re.compile(r"[^.]*\*[^.]*\.\w+")
 PATTERN_OPTION = re.compile(r"-i|-i?(name|path|wholename|regex)|--[\w-]*(clude|ignore|pattern|glob|match|filter|wildcards)[\w-]*")
 #: Programs whose arguments are paths, even without a slash.
 FILE_PROGRAMS = {"cat", "chmod", "chown", "cp", "gzip", "ln", "ls", "mkdir", "mv", "rm", "rmdir", "tar", "touch"}
-#: The options whose argument is SQL or JavaScript, in which a backtick is a quote.
-CODE_OPTION = re.compile(r"\s(-e|--(execute|eval|command))[\s=]+\"")
+#: The options whose argument is SQL or JavaScript, in which a backtick is a quote. Other programs, such as sed, have a `-e` too.
+CODE_OPTION = re.compile(r"(\b(mysql|mariadb|dbshell|node)\s(.*\s)?-e|\s--(execute|eval|command))[\s=]+\"")
 #: The variables that every command has, apart from the application's.
 SYSTEM_VARIABLES = {"CREDENTIALS_DIRECTORY", "HOME", "PATH", "PWD", "TMPDIR", "USER"}
 VARIABLE = re.compile(r"(?<!\\)\$\{?([A-Za-z_]\w*)")
