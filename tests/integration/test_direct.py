@@ -327,3 +327,30 @@ def test_missing_worker_is_named_with_its_application(site):
     site.program("celery-platform", "echo celery@default.a")
 
     assert site.run("workers").stderr == b"Warning: shop: celery@default.b did not reply.\n"
+
+
+def use_rabbitmq(site, state, **variables):
+    """Give the site an empty RabbitMQ. A task has the `state` without a listing, and is unknown with one."""
+    inventory = yaml.safe_load((site.folder / "hosts.yml").read_text())
+    inventory["all"]["vars"] |= {"celery_broker": "rabbitmq", **variables}
+    inventory["rabbitmq"] = {"hosts": {"b": None}}
+    (site.folder / "hosts.yml").write_text(yaml.safe_dump(inventory))
+    site.program("rabbitmqctl", "echo done")
+    site.program("celery-platform", f"""state={state}; [ -z "$CELERY_STACK_LISTING" ] || state=unknown; echo '{{"state": "'$state'"}}' """)
+
+
+def task_state(site):
+    return json.loads(site.run("task", "some-task", "--json").stdout)["applications"]["shop"]["state"]
+
+
+@pytest.mark.parametrize(("first", "shown"), [("revoked", "unknown"), pytest.param("running", "running", marks=slow)])
+def test_revoked_id_is_searched_in_rabbitmq(site, first, shown):
+    use_rabbitmq(site, first)
+
+    assert task_state(site) == shown
+
+
+def test_own_rabbitmq_is_not_searched_for_an_application_with_another_broker(site):
+    use_rabbitmq(site, "undetermined", celery_app_broker_url="amqps://shop@mq.invalid/shop")
+
+    assert task_state(site) == "undetermined"

@@ -13,9 +13,10 @@ def read(fleet: Fleet, applications: Collection[str], queue: str = "", id: str =
     nodes = fleet.members("rabbitmq")
     listings, warnings = {}, []
     for application in site.applications if nodes else ():
-        if application.name not in applications or application.name not in site.rabbitmq_applications:
+        broker, vhost = site.broker_places.get(application.name, ("", ""))
+        if application.name not in applications or broker != "rabbitmq":
             continue
-        arguments = {"vhost": application.name, "queues": [*application.queues], "queue": queue, "id": id}
+        arguments = {"vhost": vhost, "queues": [*application.queues], "queue": queue, "id": id}
         errors = []
         for node in nodes:
             result = fleet.call([node], lambda host: _call(host, arguments))[node]  # noqa: B023

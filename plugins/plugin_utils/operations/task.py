@@ -17,6 +17,8 @@ MOST_ENTRIES = 100
 #: The length below which an ID, such as `*` or `42`, also occurs in the entries of other tasks.
 DISTINCTIVE_LENGTH = 8
 NOT_FOUND = ("unknown", "undetermined")
+#: The states that a search of RabbitMQ's queues can change. A revoked ID may belong to no task, or to a newer task that will run.
+UNSETTLED = ("undetermined", "revoked")
 
 
 def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
@@ -37,8 +39,8 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
     journals = {host: result(host, "journal") for host in logs.hosts_of(fleet, options["application"])}
     results = {name: result(host, "state") for host, name in applications.items()}
     # Reading RabbitMQ's queues is slow, and needless for a task that is running or has ended.
-    undetermined = [name for name, found in results.items() if (on_call.document(found) or {}).get("state") == "undetermined"]
-    listings, warnings = rabbitmq_listing.read(fleet, undetermined, id=options["id"])
+    unsettled = [name for name, found in results.items() if (on_call.document(found) or {}).get("state") in UNSETTLED]
+    listings, warnings = rabbitmq_listing.read(fleet, unsettled, id=options["id"])
     listed = [host for host, name in applications.items() if name in listings]
     for host, found in fleet.call(listed, lambda host: runtime_command.with_listing(fleet, host, plan, listings)).items():
         results[applications[host]] = found

@@ -79,3 +79,14 @@ def test_listing_stops_at_its_limit_and_says_so(listed, monkeypatch):
     assert (None, 3, None) in counts(counted)
     assert "so 4 were not read" in counted["notice"]
     assert (found["state"], "the ID may be wrong" in found["meaning"]) == ("undetermined", True)
+
+
+def test_listing_is_ignored_while_the_release_still_uses_redis(site, redis_url):
+    site.set(broker_url=f"{redis_url}/0")
+    site.write(SHOP)
+    site.run("python", "-c", "from celery_platform.worker import app; app.send_task('echo', task_id='soon', countdown=900)")
+    site.environment[LISTING_VARIABLE] = "yes"
+
+    done = cli(site, "backlog", "waits", "--json", input=json.dumps({"tasks": [], "unread": {}, "limit": 1}))
+
+    assert [row["id"] for row in json.loads(done.stdout)["scheduled"]] == ["soon"]
