@@ -43,8 +43,7 @@ def work(params: dict[str, Any], check: bool) -> dict[str, Any]:
             application.pause(name, queue, details)
     if params["request"]:
         result |= application.restore_tasks(name, params["path"], params["request"], check)
-    else:
-        result["is_outdated"] = not application.lists_restored_tasks(name)
+    result["is_outdated"] = not application.announce_revokes(name, check)
     if not check:
         application.continue_schedule(name, params["runs"])
     return result

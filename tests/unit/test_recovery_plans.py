@@ -14,7 +14,7 @@ def run(operation, started="2027-01-02T00:00:00Z", **effect):
     return {"operation": operation, "application": "shop", "started": started, "outcome": "succeeded", **effect}
 
 
-def plan(runs=(), live="", roles=None, dead_letters=False, on_rabbitmq=(), saved_broker="redis", redis=("a",)):
+def plan(runs=(), live="", roles=None, dead_letters=False, on_rabbitmq=(), saved_broker="redis", redis=("a",), record=None):
     saved = {"broker": saved_broker, "runs": {}, "pauses": {"mail": {}, "batch": {}}}
     manifest = {"time": 1_798_761_600, "data": {"redis": "old"}, "applications": {"shop": saved}, "saved": {"shop": {"queued": 1}}}
     return restore.plan(
@@ -22,7 +22,7 @@ def plan(runs=(), live="", roles=None, dead_letters=False, on_rabbitmq=(), saved
         file="backup",
         decrypted={"manifest": manifest, "files": [restore.REDIS_FILE]},
         roles=roles or {"a": MASTER},
-        answers={"a": {"live": {"redis": {"0": live}}, "runs": runs}},
+        answers={"a": {"live": {"redis": {"0": live}}, "runs": runs, "record": record}},
         groups={"redis": redis, "celery_worker": ["a"]},
         applications=[{"name": "shop", "hosts": ["a"], "queues": ["mail", "batch"]}],
         on_rabbitmq=on_rabbitmq,
@@ -41,6 +41,12 @@ def test_restore_follows_the_history():
     assert plan([])["pauses"] == {"shop": ["mail", "batch"]}
     intact = plan(runs, live="old")
     assert (intact["pauses"], intact["selection"]["reschedule"]) == ({}, False)
+
+
+def test_loss_of_only_the_results_revives_no_schedule_or_pause():
+    found = plan(live="old", record={"time": 1, "brokers": {"redis": {"id": "old", "places": ["0", "1"]}}})
+
+    assert (found["pauses"], found["selection"]["reschedule"]) == ({}, False)
 
 
 @pytest.mark.parametrize(("program", "revoked"), [("true", ["one"]), ("false", [])])

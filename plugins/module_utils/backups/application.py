@@ -87,10 +87,14 @@ def restore_tasks(application: str, path: str, request: Mapping[str, Any], dry_r
     return dict(answer["celery-platform"])
 
 
-def lists_restored_tasks(application: str) -> bool:
-    """Return whether the release knows dead letters with the reason `restored`, which came with `recovery load`. Raises ScriptError."""
+def announce_revokes(application: str, dry_run: bool) -> bool:
+    """Make the workers read the restored revokes. Raises ScriptError.
+
+    Return False if the release lacks that command, and so does not know dead letters with the reason `restored` either.
+    """
+    options = ["--help"] if dry_run else []
     try:
-        list(_output(application, "celery-platform", "recovery", "load", "--help"))
+        list(_output(application, "celery-platform", "recovery", "announce", *options))
     except OldRelease:
         return False
     return True

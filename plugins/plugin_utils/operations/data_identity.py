@@ -43,15 +43,17 @@ def _ids(answers: Answers, broker: str, places: Sequence[str]) -> list[str]:
     return [ids.pop() if len(ids) == 1 else "" for ids in found]
 
 
-def live_ids(answers: Answers, broker: str) -> list[str]:
-    """Return the ID of each server that has answered, or '' for a server that has lost it in any place."""
-    entry = _newest(_records(answers)).get("brokers", {}).get(broker, {})
-    return _ids(answers, broker, places_of(broker, entry))
-
-
 def kept_places(answers: Answers, broker: str, id_: str) -> set[str]:
     """Return the databases or vhosts that have an ID."""
     return {place for server in _servers(answers, broker) for place, found in server.items() if found == id_}
+
+
+def is_intact(answers: Answers, broker: str, id_: str, place: str = "") -> bool:
+    """Return whether a database or vhost has an ID. The server's own ID stands for a place that the record does not have."""
+    entry = _newest(_records(answers)).get("brokers", {}).get(broker, {})
+    if place not in places_of(broker, entry):
+        place = SERVER_PLACES[broker]
+    return id_ in _ids(answers, broker, [place])
 
 
 def lost_places(answers: Answers, expected: Facts) -> dict[str, list[str]]:

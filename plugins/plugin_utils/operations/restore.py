@@ -12,7 +12,7 @@ from ...module_utils.host.text import duration
 from ..commands import command
 from .backup import application_hosts, rabbitmq_host
 from .backup_reports import MOST_SHOWN, backup_time, manifest_lines, redis_masters
-from .data_identity import live_ids
+from .data_identity import is_intact
 from .history_effects import History
 from .options import RefusedError
 
@@ -30,7 +30,7 @@ SKIPPED = {
     rules.FINISHED: "finished since the backup",
     rules.REVOKED: "revoked",
     rules.REPLAYED: "replayed since the backup",
-    rules.PURGED: "purged (--dead-letters restores them)",
+    rules.PURGED: "purged (--dead-letters restores those that were dead letters in the backup)",
     "unreadable": "unreadable",
 }
 
@@ -100,7 +100,11 @@ def plan(
     history = History(answers, taken)
     beats, workers = groups.get("celery_beat", ()), groups.get("celery_worker", ())
     hosts = application_hosts(applications, beats, workers, answers)
-    is_intact = {broker: id_ in live_ids(answers, broker) for broker, id_ in manifest.get("data", {}).items()}
+
+    def has_lost_tasks(broker: str, application: str = "") -> bool:
+        # Tasks are in Redis's first database, or in their application's vhost. A loss of results or of another vhost does not count.
+        return not is_intact(answers, broker, manifest.get("data", {}).get(broker, ""), application if broker == "rabbitmq" else "")
+
     only_letters = bool(options["dead_letters"])
     result: dict[str, Any] = {"redis": "", "rabbitmq": "", "jobs": {}, "files": {}, "pauses": {}, "without_history": []}
     result["omitted"] = [] if chosen else [name for name in files if name != REDIS_FILE and name.removesuffix(".jsonl") not in hosts]
@@ -108,7 +112,7 @@ def plan(
     if REDIS_FILE in files and groups.get("redis"):
         result["redis"] = _master(roles)
         result["files"][result["redis"]] = [REDIS_FILE]
-        result["selection"] = {"application": chosen, "only_dead_letters": only_letters, "reschedule": not is_intact.get("redis")}
+        result["selection"] = {"application": chosen, "only_dead_letters": only_letters, "reschedule": has_lost_tasks("redis")}
         result["selection"]["refusals"] = refusals
         for effect in (*REMOVALS, "resumed"):
             result["selection"][effect] = {name: history.targets(effect, name) for name in hosts}
@@ -128,13 +132,13 @@ def plan(
         first, jobs = hosts[name][0], {}
         if saved:
             jobs[first] = {"application": name}
-        if saved and not only_letters and not is_intact.get(saved["broker"]):
+        if saved and not only_letters and has_lost_tasks(saved["broker"], name):
             jobs |= {host: {"application": name, "runs": saved["runs"]} for host in hosts[name] if host in beats}
             pauses = history.pauses(name, saved["pauses"])
             jobs[first]["pauses"] = {queue: pause for queue, pause in pauses.items() if queue in application["queues"]}
             result["pauses"][name] = list(jobs[first]["pauses"])
         if part in files:
-            situation = {"taken": taken, "is_lost": not is_intact.get("rabbitmq"), "only_dead_letters": only_letters}
+            situation = {"taken": taken, "is_lost": has_lost_tasks("rabbitmq", name), "only_dead_letters": only_letters}
             situation |= {effect: history.targets(effect, name) for effect in REMOVALS}
             jobs.setdefault(first, {"application": name})["request"] = {"situation": situation}
             result["files"].setdefault(first, []).append(part)

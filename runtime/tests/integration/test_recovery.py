@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
@@ -129,6 +130,19 @@ def test_tasks_of_a_redis_backup_run_in_order_and_outlast_the_maximum(site: Site
             assert len(letters(site, "--reason=restored")) == 4
             cli(site, "dead-letters", "replay", "--all", "--reason=restored", "--yes")
             wait_for("the replayed tasks", lambda: ran.exists() and ran.read_text() == "c0 a0 b2 é0 ")
+
+
+def test_running_worker_learns_the_restored_revokes(site: Site, restricted_rabbitmq: str) -> None:
+    site.write(SHOP)
+    send = "from celery_platform.worker import app; app.send_task('works', task_id='later-step')"
+    with site.worker():
+        # The revoke is newer than the task, as it is for a later step of a restored workflow.
+        restore(site, json.dumps({"saved": "revoke", "revoke": '"later-step"', "time": time.time() + 3600}) + "\n")
+        cli(site, "recovery", "announce")
+        site.run("python", "-c", send)
+        wait_for("the task", lambda: "Discarding revoked" in site.log() or "succeeded" in site.log(), why=site.log)
+
+    assert not Path(site.folder, "ran").exists()
 
 
 def declare(channel: Any, name: str, **arguments: Any) -> None:

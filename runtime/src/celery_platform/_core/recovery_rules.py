@@ -71,6 +71,8 @@ class Saved:
     is_present: bool = False
     #: Whether a revoke in the backup, the broker or the history stops it.
     is_revoked: bool = False
+    #: Whether it belongs to a group, for which a chord may wait.
+    is_in_group: bool = False
     #: Whether it is a countdown that is not yet due.
     is_future: bool = False
     #: Whether the place from which it was saved still exists.
@@ -85,7 +87,7 @@ def decide(saved: Saved, situation: Situation) -> str:
         return PRESENT
     if saved.kind == DEAD_LETTERS:
         return _decide_letter(saved, situation)
-    if saved.is_revoked:
+    if saved.is_revoked and not _ends_a_chord(saved, situation):
         return REVOKED
     if saved.state in FINAL_STATES:
         return FINISHED
@@ -94,13 +96,18 @@ def decide(saved: Saved, situation: Situation) -> str:
     # likely from another use of its ID.
     if removal := _removal(saved, situation):
         return RESTORED if is_still_scheduled else removal
-    if not saved.has_place:
+    if saved.is_revoked or not saved.has_place:
         return RESTORED
     if saved.kind == SET_ASIDE:
         return SET_ASIDE
     if is_still_scheduled:
         return SCHEDULED
     return RESTORED
+
+
+def _ends_a_chord(saved: Saved, situation: Situation) -> bool:
+    """Return whether a worker must discard a revoked task, so that its chord fails. Workers do not know the revokes of the history."""
+    return saved.is_in_group and not any(id_ in situation.revoked for id_ in saved.ids)
 
 
 def _decide_letter(saved: Saved, situation: Situation) -> str:

@@ -154,10 +154,15 @@ def copy_revokes(source: Celery, source_settings: Settings, app: Celery, setting
     if new is None or not (revokes := stored_revokes(source, source_settings)):
         return
     new.add(revokes)
+    announce_revokes(app, "No task was moved, because not all workers confirmed that they have read the revokes.")
+
+
+def announce_revokes(app: Celery, error: str) -> None:
+    """Make the workers read the stored revokes again. Raises OutcomeUnknown with the text `error` unless all confirm that."""
     if workers := len(app.control.ping(timeout=REPLY_TIMEOUT)):
         answers = app.control.broadcast(LOAD_COMMAND, reply=True, limit=workers, timeout=READ_WAIT + REPLY_TIMEOUT)
         if sum("ok" in reply for answer in answers for reply in answer.values()) < workers:
-            raise OutcomeUnknown("No task was moved, because not all workers confirmed that they have read the revokes.")
+            raise OutcomeUnknown(error)
 
 
 def _is_running(app: Celery, id: str) -> bool:

@@ -42,3 +42,14 @@ def load(dry_run: bool) -> None:
         restoring = Restore(app, store, read_settings(), Situation(**request["situation"]), request["present"])
         restoring.run(sys.stdin, dry_run)
     print_answer({"added": restoring.added, "omitted": restoring.skipped})
+
+
+@recovery.command()
+def announce() -> None:
+    """Make the running workers read the restored revokes, which can name later steps of restored workflows."""
+    from celery_platform._control.revoke_stores import stored_revokes
+    from celery_platform._operations.revocation import announce_revokes
+
+    with open_deployment() as (app, _):
+        if stored_revokes(app, read_settings()):
+            announce_revokes(app, "Not all workers confirmed that they have read the revokes. Repeat the restore before any replay.")
