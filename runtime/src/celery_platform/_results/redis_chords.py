@@ -91,7 +91,8 @@ class ChordBackend(RedisBackend):
         if not _is_size_of_header(group_id, chord_size):
             return
         keys = self._keys_of_chord(group_id)
-        arguments = (self.client, SIZE_CHORD, [keys.size, keys.header], chord_size, chords.waiting_time(self))
+        lifetimes = (chords.waiting_time(self), int(self.expires or 0))
+        arguments = (self.client, SIZE_CHORD, [keys.size, keys.header], chord_size, *lifetimes)
         # A sender cannot repeat the write later, so it must not depend on a single replica, which may be lost.
         store = partial(changes.run_replicated, *arguments, least_online=2)
         with _requiring_redis(self, "Some of its header tasks may run, but its body will not"):
