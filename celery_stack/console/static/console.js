@@ -77,6 +77,8 @@ addEventListener("change", ({ target }) => {
 });
 
 addEventListener("keydown", (event) => {
+  // Enter on a checkbox would press the form's first button, which replays tasks.
+  if (event.key === "Enter" && event.target.type === "checkbox") event.preventDefault();
   if (event.key === "/" && !event.target.matches("input:not([type=checkbox]), select")) {
     event.preventDefault();
     document.getElementById("search").focus();

@@ -7,7 +7,7 @@ import pytest
 from support.console import open_console, press, see
 from support.drills import killed
 from support.nodes import wait_for
-from support.rabbit import SERVICE
+from support.rabbit import SERVICE, RabbitCluster
 
 pytestmark = pytest.mark.needs("chromium-driver")
 testinfra_hosts = ["ansible://data1"]
@@ -28,4 +28,4 @@ def test_scheduled_task_is_listed_and_cancelled_without_a_node(node, tmp_path):
         see(browser, "#status", "RabbitMQ")
         assert not browser.find("#status .verdict.good")
 
-    node.host.check_output("rabbitmq-queues await_online_quorum_plus_one --timeout 120")
+    RabbitCluster(node.inventory, tmp_path, data=("data1", "data2", "ops1"), workers=("data1",)).whole()

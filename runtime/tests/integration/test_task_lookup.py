@@ -105,6 +105,7 @@ def test_task_that_may_still_wait_is_not_reported_as_ended_on_rabbitmq(monkeypat
     app.backend.store_result("7", ValueError("no stock"), stored)
     app.control.inspect = lambda **_: SimpleNamespace(query_task=lambda _: None)
     monkeypatch.setattr(task_lookup, "_all_workers", lambda *_: None)
+    monkeypatch.setattr(task_lookup, "stored_revokes", lambda *_: {})
 
     found = task_lookup.look_up(app, Settings(application="shop:app", broker_url="amqp://broker"), {}, "7")
 
