@@ -99,9 +99,11 @@
   any_errors_fatal: true
   max_fail_percentage: 0
   tasks:
-    - name: Stop if no worker is finishing tasks
+    - name: Stop if no worker is finishing tasks, and no host was migrated
       ansible.builtin.meta: end_play
-      when: ansible_play_hosts | map('extract', hostvars) | map(attribute='__celery_app_activated.pending', default='') is not any
+      when:
+        - ansible_play_hosts | map('extract', hostvars) | map(attribute='__celery_app_activated.pending', default='') is not any
+        - __probe.legacy_hosts | length == 0
       tags: [always]
 
     - name: Wait for busy workers
@@ -111,20 +113,9 @@
         rolespec_validate: false
       tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]
 
-- name: Restore tasks after a migration of the hosts' layout
-  hosts: "{{ groups | celery_platform.stack._hosts('celery_worker:celery_beat') }}"
-  vars_files: "{{ lookup('celery_platform') }}"
-  strategy: linear
-  become: true
-  gather_facts: false
-  tasks:
-    - name: Stop if no host was migrated
-      ansible.builtin.meta: end_play
-      when: __probe.legacy_hosts | length == 0
-      tags: [always]
-
-    - name: Restore unacknowledged tasks
+    - name: Restore tasks after a migration of the hosts' layout
       ansible.builtin.import_role:
         name: celery_platform.stack.celery_app
         tasks_from: requeue_legacy.yml
+        rolespec_validate: false
       tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]

@@ -118,8 +118,8 @@ def test_every_play_prepares_ansible_before_it_names_a_module():
         assert {play.get("vars_files") for play in entries if "hosts" in play} <= {"{{ lookup('celery_platform') }}"}, file
         assert {play.get("strategy") for play in entries if "hosts" in play} <= {"linear"}, file
         assert {play.get("gather_facts") for play in entries if "hosts" in play} <= {False}, file
-        # Ansible evaluates vars_files when it resolves the play's first role. stages/former_hosts.yml always follows the identity check.
-        for task in entries[0].get("tasks", []) if file.name != "former_hosts.yml" else ():
+        # Ansible evaluates vars_files when it resolves the play's first role. These two stages always follow a play with a role.
+        for task in entries[0].get("tasks", []) if file.name not in ("former_hosts.yml", "celery.yml") else ():
             if "ansible.builtin.import_role" in task:
                 break
             assert not any(key.startswith("celery_platform.") for key in task), file
