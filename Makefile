@@ -1,4 +1,4 @@
-# Celery Platform. `make help` lists the targets. Each one calls the command celery-stack (docs/reference/commands.md).
+# Celery Platform. `make help` lists the targets. Each one calls the command celery-stack (docs/commands/README.md).
 SUPPORTED := sys.exit(not (3, 11) <= sys.version_info < (3, 16))
 # Debian's Python is optimised: Ansible takes a fifth less time with it than with a Python that pyenv has compiled.
 PYTHON ?= $(shell test -e /etc/debian_version && /usr/bin/python3 -c 'import ensurepip, sys; $(SUPPORTED)' 2>/dev/null && echo /usr/bin/python3 || echo python3)

@@ -1,6 +1,6 @@
 ---
 # Starts a project in the current directory: ansible.cfg, .gitignore, the controller's Python requirements and an example inventory with
-# its secrets. A second run keeps your edits. docs/reference/init.md describes the inspection and its options.
+# its secrets. A second run keeps your edits. docs/commands/init.md describes the inspection and its options.
 #   -e init_host=<address> -e init_login=<account>   the host to deploy to; or -e init_lab=true for a container on this machine
 #   -e init_source=<directory or requirement>   the application to inspect and describe, instead of the example
 #   -e '{"init_worker": ["celery -A shop worker -Q mail"]}'   the workers' commands; init_beat is the same for beat

@@ -1,5 +1,5 @@
 ---
-# Shows the journal of the workers, beat and companions, merged by time. docs/reference/commands.md lists the logs_ variables.
+# Shows the journal of the workers, beat and companions, merged by time. docs/commands/logs.md lists the logs_ variables.
 - name: Run the operation
   import_playbook: ../stages/on_call.yml
   vars:

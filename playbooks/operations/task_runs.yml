@@ -1,5 +1,5 @@
 ---
-# Shows each task's runs, errors, duration and wait. docs/reference/commands.md lists the tasks_ variables.
+# Shows each task's runs, errors, duration and wait. docs/commands/tasks.md lists the tasks_ variables.
 - name: Run the operation
   import_playbook: ../stages/on_call.yml
   vars:

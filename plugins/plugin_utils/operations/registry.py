@@ -1,4 +1,4 @@
-"""Every operation, with its playbook, options, lock and audit record. `make docs` generates docs/reference/commands.md from it."""
+"""Every operation, with its playbook, options, lock and audit record. `make docs` generates the options in docs/commands from it."""
 
 from __future__ import annotations
 
