@@ -109,6 +109,18 @@ def test_outcomes_are_stored_by_the_next_worker_when_the_backend_is_back(site: S
 
 
 @pytest.mark.parametrize("port", ["redis"], indirect=True)
+def test_ping_outlasts_a_failover_and_is_answered_by_its_own_worker(site: Site, port: int, tmp_path: Path) -> None:
+    app = site.producer()
+    app.backend.on_task_call = lambda *_: None
+    with site.worker("--without-mingle"):
+        app.send_task("celery_platform.ping", task_id="ping")
+        wait_for("a failed attempt", lambda: "'ping' waits" in site.log(), why=site.log)
+        with lasting_redis(port, tmp_path):
+            wait_for("the reply", lambda: app.backend.get_state("ping") == "SUCCESS", why=site.log)
+
+    assert "waits in the broker" not in site.log()
+
+
 def test_cancelled_task_is_reported_although_its_state_cannot_be_stored(site: Site, port: int) -> None:
     site.run("python", "-c", "from celery_platform.worker import app; app.send_task('shop.run', task_id='later', countdown=9000)")
 

@@ -15,7 +15,7 @@ from kombu.entity import Queue
 from kombu.exceptions import EncodeError
 from kombu.utils.encoding import ensure_bytes
 
-from celery_platform._core.constants import STORE_OUTCOME
+from celery_platform._core.constants import PING, STORE_OUTCOME
 from celery_platform._core.layout import OUTCOMES
 from celery_platform._results import ordering
 from celery_platform._serialization.keyring import RESULT, bound_to
@@ -82,7 +82,9 @@ class Outcome:
         return cls(document["state"], document["id"], value, request, document["options"], is_late=True, **progress)
 
     def postpone(self, backend: Backend) -> None:
-        """Send the outcome to the back of the queue of outcomes. Raises the errors of `send_task`."""
+        """Send the outcome to the back of the queue of outcomes. Raises the errors of `send_task`, and ValueError for a ping's reply."""
+        if self.state == states.SUCCESS and getattr(self.request, "task", None) == PING:
+            raise ValueError("Only the worker that is tested may store its reply")
         try:
             self._send(backend, (*REQUEST_FIELDS, *OPTIONAL_FIELDS))
         except EncodeError:

@@ -28,7 +28,7 @@ from kombu.exceptions import EncodeError
 
 from celery_platform._compat import extensions
 from celery_platform._core import patching
-from celery_platform._core.constants import PING, STORE_OUTCOME
+from celery_platform._core.constants import STORE_OUTCOME
 from celery_platform._core.context import assigned
 from celery_platform._results import decisions, ordering, postponed
 from celery_platform._results.decisions import Storing
@@ -39,7 +39,7 @@ logger = logging.getLogger("celery_platform.deliveries")
 
 #: Seconds after which an outcome stops waiting for the result backend, and becomes a dead letter.
 MAX_WAIT = 86400
-#: Seconds for which a run waits for the result backend if the broker refuses its outcome, for example for its size.
+#: Seconds for which a run waits for the result backend if its outcome cannot wait in the broker, for example for its size.
 MAX_WAIT_IN_RUN = 30
 #: Seconds between two attempts while both the result backend and the broker are unavailable.
 RETRY_INTERVAL = 1
@@ -157,7 +157,7 @@ class _StoringBackend(extensions.Wrapper):
         # The first attempt may only reveal that the connection is from before a restart.
         while (error := self._attempt_outcome(outcome)) and self._attempt_outcome(outcome):
             waited = time.time() - outcome.due
-            if waited > MAX_WAIT or getattr(outcome.request, "task", None) == PING:
+            if waited > MAX_WAIT:
                 raise error
             try:
                 outcome.postpone(self)
