@@ -17,8 +17,8 @@ OPERATION_HEADINGS = {"Diagnosis": "Status checks", "Resolution": "Procedure"}
 
 
 def pages() -> list[str]:
-    """Return the names of all runbooks."""
-    return sorted(path.stem for path in RUNBOOKS.glob("*.md") if path.stem != "README")
+    """Return the names of the runbooks that have steps. The others only refer to one of these."""
+    return sorted(path.stem for path in RUNBOOKS.glob("*.md") if path.stem != "README" and "\n## " in path.read_text())
 
 
 def code(page: str, section: str = "") -> list[str]:
