@@ -10,7 +10,7 @@ from support.controller import Controller
 from support.released_site import borrow_environment, run
 
 PART = re.compile(r"^(\S.*?\S) +(?:\d+ min )?\d+ s(?:   \d+ changed)?$", re.MULTILINE)
-#: What docs/how-to/application.md says under "From one host to several".
+#: What docs/how-to/several-hosts.md says under "Three hosts, with failover".
 SECRETS = ("pki_ca_passphrase", "redis_replication_password", "redis_sentinel_password")
 HOSTS = """
 all:

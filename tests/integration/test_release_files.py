@@ -153,7 +153,7 @@ def test_conflicting_tag_stops_the_tagging(clone: Path) -> None:
 
 def test_documented_command_installs_the_collection_outside_the_clone(clone: Path, tmp_path: Path) -> None:
     """The clone's ansible.cfg would otherwise select the link in collections/ as the destination."""
-    page = (REPOSITORY / "docs/how-to/installation.md").read_text()
+    page = (REPOSITORY / "docs/how-to/collection.md").read_text()
     (command,) = re.findall(r"(?m)^ansible-galaxy collection install .*", page)
     project = Project(tmp_path)
     project.folder = clone
