@@ -12,6 +12,7 @@ from prometheus_client import CollectorRegistry
 from prometheus_client.metrics_core import Metric
 
 from celery_platform._brokers.stats import BrokerStats
+from celery_platform._core import composition
 from celery_platform._core.constants import LIMITS_STATE_EVENT, SLOT_USAGE_EVENT
 from celery_platform._core.patches import REGISTRY
 from celery_platform._core.patching import Patch
@@ -183,12 +184,25 @@ def patches_table(patches: list[Patch]) -> str:
     return "\n".join(rows) + "\n"
 
 
+def layers_section() -> str:
+    """Return the layers around the result backend, `send_task` and requests."""
+    tables = {"Result backend": composition.BACKEND, "`send_task`": composition.SENDER, "Request": composition.REQUEST}
+    lines = ["", "## Layers", "", "Each table begins with the outermost layer. A process has only those that its role and settings need."]
+    for title, table in tables.items():
+        lines += ["", f"| {title} | Purpose and position |", "|---|---|"]
+        for name, reason in table.items():
+            label = name.capitalize() if name == composition.APPLICATION else f"`{name}`"
+            lines.append(f"| {label} | {reason} |")
+    return "\n".join(lines) + "\n"
+
+
 def patches_page() -> str:
     """Return docs/reference/patches.md."""
     current, older = ([patch for patch in REGISTRY.values() if bool(patch.before) == is_older] for is_older in (False, True))
     return (
         PATCHES_INTRODUCTION.format(current=len(current), older=len(older))
         + f"\n## All versions\n\n{patches_table(current)}\n## Older versions only\n\n{patches_table(older)}"
+        + layers_section()
         + ansible_section()
     )
 

@@ -10,6 +10,7 @@ from celery.backends.cache import CacheBackend
 from celery.backends.redis import RedisBackend
 
 from celery_platform._compat import extensions
+from celery_platform._core import composition
 from celery_platform._core.patches import REGISTRY
 from celery_platform._core.patching import Patch
 from celery_platform.exceptions import UnsupportedVersion
@@ -76,7 +77,8 @@ class Marked(RedisBackend):
 
 
 @pytest.mark.parametrize(("url", "plain"), [("redis://127.0.0.1:1", RedisBackend), ("cache+memory://", CacheBackend)])
-def test_backend_mixin_applies_to_its_own_kind_and_stays_out_of_pickles(url, plain):
+def test_backend_mixin_applies_to_its_own_kind_and_stays_out_of_pickles(url, plain, monkeypatch):
+    monkeypatch.setitem(composition.BACKEND, composition.name_of(Marked), "")
     app = Celery(backend=url, set_as_current=False)
     extensions.add("backend", Marked, app)
     assert isinstance(app.backend, Marked) == (plain is RedisBackend)

@@ -26,7 +26,7 @@ from kombu.exceptions import OperationalError
 
 from celery_platform._beat import entries
 from celery_platform._brokers.errors import is_permanent
-from celery_platform._core import patches
+from celery_platform._compat import extensions
 from celery_platform.exceptions import PlatformError
 from celery_platform.settings import Settings
 
@@ -129,19 +129,17 @@ def is_postponed() -> bool:
 
 def intercept_tasks(app: Celery) -> None:
     """Pass the tasks that an application sends during an attempt through `Run.send`."""
-    send = app.send_task
+    extensions.wrap_send_task(app, _send_in_run)
 
-    @functools.wraps(send)
-    def send_task(*args: Any, **options: Any) -> Any:
-        run = current()
-        # A sixth positional argument is the task's ID.
-        if run is None or len(args) > 5:
-            return send(*args, **options)
-        # The tasks of signal receivers are not part of the run.
-        token = _current.set(None)
-        try:
-            return run.send(send, *args, **options)
-        finally:
-            _current.reset(token)
 
-    patches.SEND_TASK.set(app, send_task)
+def _send_in_run(send: extensions.SendTask, /, *args: Any, **options: Any) -> Any:
+    run = current()
+    # A sixth positional argument is the task's ID.
+    if run is None or len(args) > 5:
+        return send(*args, **options)
+    # The tasks of signal receivers are not part of the run.
+    token = _current.set(None)
+    try:
+        return run.send(send, *args, **options)
+    finally:
+        _current.reset(token)

@@ -6,11 +6,9 @@ only the broker.
 
 from __future__ import annotations
 
-import functools
 import logging
 import re
 import sys
-from collections.abc import Callable
 from contextlib import redirect_stdout
 from importlib import import_module
 from typing import Any
@@ -20,6 +18,7 @@ from celery.app.backends import BACKEND_ALIASES
 from celery.fixups.django import DjangoFixup
 
 from celery_platform._bootstrap import diagnostics
+from celery_platform._compat import extensions
 from celery_platform._core import patches
 
 logger = logging.getLogger("celery_platform.configuration")
@@ -73,19 +72,20 @@ def install(app: Celery) -> None:
         if failure:
             raise failure
 
-    def after_setup(function: Callable[..., Any]) -> Callable[..., Any]:
-        @functools.wraps(function)
-        def set_up_and_call(*args: Any, **kwargs: Any) -> Any:
-            set_up()
-            return function(*args, **kwargs)
+    def set_up_and_send(send: extensions.SendTask, /, *args: Any, **options: Any) -> Any:
+        set_up()
+        return send(*args, **options)
 
-        return set_up_and_call
+    def set_up_and_get_backend() -> Any:
+        set_up()
+        return get_backend()
 
+    get_backend = app._get_backend
     patches.DJANGO_SETUP.set(fixup.worker_fixup, set_up_or_raise)
     if not _is_command():
         set_up()
         return
     # The application's routers and signal receivers may use models.
-    patches.SEND_TASK.set(app, after_setup(app.send_task))
+    extensions.wrap_send_task(app, set_up_and_send)
     if not _has_built_in_backend(app):
-        patches.NEW_BACKEND.set(app, after_setup(app._get_backend))
+        patches.NEW_BACKEND.set(app, set_up_and_get_backend)

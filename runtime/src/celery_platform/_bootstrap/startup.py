@@ -26,7 +26,6 @@ def install_connections(app: Celery, settings: Settings) -> None:
     outages.install(app)
     rabbitmq_transport.install(app, settings)
     redis_transport.install(app, settings)
-    # The innermost layer of send_task, so that the publish timeout covers no other layer's work.
     publishing.install(app, settings)
 
 
@@ -38,7 +37,6 @@ def install_client(app: Celery, settings: Settings) -> None:
     install_connections(app, settings)
     message_limits.install(app)
     app_routing.install(app, settings)
-    # The outermost layer of send_task, because it bypasses the others.
     other_brokers.install(app, settings)
     revoke_sending.install(app, settings)
     revoke_dating.install_sender(app)
@@ -47,7 +45,6 @@ def install_client(app: Celery, settings: Settings) -> None:
     redis_chords.install()
     database_chords.install()
     polled_chords.install()
-    # After the three kinds of counting, which it feeds.
     chords.install(app, settings)
     redis_backend.install()
     reuse.install(app)

@@ -1,4 +1,4 @@
-"""Starts a worker or beat. Steps without a comment can run in any order."""
+"""Starts a worker or beat. Steps without a comment can run in any order; `_core/composition.py` orders their layers."""
 
 from __future__ import annotations
 
@@ -86,10 +86,6 @@ def install_services(app: Celery, settings: Settings) -> None:
     _install_execution(app, settings)
     _install_control(app, settings)
     _install_observability(app, settings)
-    # After alerts, so that it wraps their request mixin, which reads the verdict.
-    verdicts.install()
-    # After verdicts, so that a verdict names the exception that Celery receives.
-    exits.fail_on_memory_error()
     _install_beat(app, settings)
 
 
@@ -121,6 +117,7 @@ def _install_execution(app: Celery, settings: Settings) -> None:
     consumer.install(app, settings)
     holding.install(app, settings)
     exits.install(app)
+    verdicts.install()
     protection.install(app, settings)
     conditional.install(app)
     unstored.install()
@@ -153,7 +150,6 @@ def _install_observability(app: Celery, settings: Settings) -> None:
     run_recorder.install(app, settings)
     task_events.install(app)
     telemetry.install()
-    # After task_events, so that it sees a failure before its event is shortened or dropped as a duplicate.
     alerts.install(app, settings)
 
 

@@ -5,7 +5,6 @@ Modules that load later may extend these settings in place, so they keep their t
 
 from __future__ import annotations
 
-import functools
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from celery import Celery, signals
@@ -14,7 +13,6 @@ from celery_platform._brokers import broadcast
 from celery_platform._brokers.exchanges import Topology
 from celery_platform._brokers.routing import DIRECT_SUFFIX, DeclaredQueues, Router, celery_config, declared_queue
 from celery_platform._compat import conf, extensions
-from celery_platform._core import patches
 from celery_platform.settings import Settings
 
 if TYPE_CHECKING:
@@ -99,22 +97,28 @@ class _RoutingSender(extensions.Wrapper):
 
 def install(app: Celery, settings: Settings) -> None:
     """Support an application's Broadcast queues and `worker_direct`."""
-    if settings.uses_rabbitmq:
-        broadcast.enable(app, lambda: router.broadcasts if (router := router_of(app)) else [])
-    if not app.conf.worker_direct:
-        return
-    send = app.send_task
+    has_direct_queues = app.conf.worker_direct
 
-    @functools.wraps(send)
-    def send_task(*args: Any, **options: Any) -> Any:
+    def broadcasts() -> list[str]:
+        router = router_of(app)
+        return router.broadcasts if router else []
+
+    def resolve_and_send(send: extensions.SendTask, /, *args: Any, **options: Any) -> Any:
         # Celery looks up a name in the declared queues before it calls a router.
-        if isinstance(name := options.get("queue"), str) and name.endswith(DIRECT_SUFFIX):
+        name = options.get("queue")
+        if has_direct_queues and isinstance(name, str) and name.endswith(DIRECT_SUFFIX):
             options["queue"] = declared_queue(name, settings)
+        elif settings.uses_rabbitmq and name and name in broadcasts():
+            options["queue"] = broadcast.route(name)["queue"]
         return send(*args, **options)
 
     def consume_own_queue(sender: WorkController, **_: object) -> None:
         # Replaces Celery's classic queue, to which RabbitMQ could not deliver a countdown.
         app.amqp.queues.select_add(declared_queue(sender.hostname + DIRECT_SUFFIX, settings))
 
-    patches.SEND_TASK.set(app, send_task)
-    signals.worker_init.connect(consume_own_queue, weak=False)
+    if settings.uses_rabbitmq or has_direct_queues:
+        extensions.wrap_send_task(app, resolve_and_send)
+    if settings.uses_rabbitmq:
+        broadcast.enable(app, broadcasts)
+    if has_direct_queues:
+        signals.worker_init.connect(consume_own_queue, weak=False)

@@ -5,7 +5,6 @@ All of them share one direct exchange, with the queue's name as the routing key,
 
 from __future__ import annotations
 
-import functools
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 from uuid import uuid4
@@ -14,7 +13,7 @@ from celery import Celery, bootsteps
 from kombu.common import Broadcast
 from kombu.entity import Exchange, Queue
 
-from celery_platform._core import layout, patches
+from celery_platform._core import layout
 
 if TYPE_CHECKING:
     from celery.worker.consumer import Consumer
@@ -37,17 +36,10 @@ def is_broadcast(message: Message) -> bool:
 
 
 def enable(app: Celery, names: Callable[[], list[str]]) -> None:
-    """Let an application publish to Broadcast queues by name, and let each of its workers consume from them.
+    """Let each worker of an application consume from its Broadcast queues.
 
     `names` is called when it is needed, because a task module may still add a queue.
     """
-    send = app.send_task
-
-    def send_task(*args: Any, **options: Any) -> Any:
-        # Celery looks up a name in the declared queues before it calls a router.
-        if options.get("queue") and options["queue"] in names():
-            options["queue"] = route(options["queue"])["queue"]
-        return send(*args, **options)
 
     class ConsumeBroadcasts(bootsteps.StartStopStep):
         """Adds the queues to the consumer directly, because Celery binds every queue in `app.amqp.queues` to the delay exchange."""
@@ -60,6 +52,4 @@ def enable(app: Celery, names: Callable[[], list[str]]) -> None:
                 queue = Queue(f"{QUEUE_PREFIX}{uuid4()}", Exchange(EXCHANGE, type="direct"), name, exclusive=True, durable=False)
                 consumer.task_consumer.add_queue(queue)
 
-    functools.update_wrapper(send_task, send)
-    patches.SEND_TASK.set(app, send_task)
     app.steps["consumer"].add(ConsumeBroadcasts)

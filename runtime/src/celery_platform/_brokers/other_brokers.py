@@ -16,7 +16,7 @@ from celery.app.defaults import DEFAULTS
 from kombu.utils.url import parse_url
 
 from celery_platform._brokers.publishing import given_producer
-from celery_platform._compat import conf
+from celery_platform._compat import conf, extensions
 from celery_platform._core import patches
 from celery_platform.settings import Settings
 
@@ -86,10 +86,8 @@ def install(app: Celery, settings: Settings) -> None:
     """Make an application use its own settings for other brokers."""
     vars(app)[_SERVERS] = addresses(settings.broker_url)
     patches.BROKER_CONNECTION.apply(_with_own_settings)
-    send = app.send_task
 
-    @functools.wraps(send)
-    def send_task(*args: Any, **options: Any) -> Any:
+    def divert_or_send(send: extensions.SendTask, /, *args: Any, **options: Any) -> Any:
         producer = given_producer(options)
         if not is_foreign(app, options.get("connection") or getattr(producer, "connection", None)):
             return send(*args, **options)
@@ -98,7 +96,7 @@ def install(app: Celery, settings: Settings) -> None:
             del options["serializer"]
         return _plain_twin(app).send_task(*args, **{"result_cls": app.AsyncResult} | options)
 
-    patches.SEND_TASK.set(app, send_task)
+    extensions.wrap_send_task(app, divert_or_send)
 
 
 def _plain_twin(app: Celery) -> Celery:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import functools
 import logging
 import math
+import operator
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -41,7 +42,7 @@ PRODUCER_OPTIONS = ("producer", "publisher")
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Wrap an application's `send_task`. Call this before anything else wraps it."""
+    """Wrap an application's `send_task`."""
     if settings.uses_rabbitmq:
         fix_delayed_delivery(app, settings.declare_queues)
         if settings.declare_queues and patches.DELAYED_SEND.is_needed:
@@ -62,7 +63,7 @@ def limit_publish_time(app: Celery, seconds: float) -> None:
     after four seconds (default_channel).
     """
     # Inside the producer's block, so that an interrupted connection is closed.
-    send = task_signals.propagating(app.send_task)
+    call = task_signals.propagating(operator.call)
     acquire, default_policy = app.producer_or_acquire, publish_policy(seconds)
 
     def prepare(given: dict[str, Any] | None) -> tuple[dict[str, Any], float]:
@@ -73,19 +74,18 @@ def limit_publish_time(app: Celery, seconds: float) -> None:
         policy["errback"] = functools.partial(_on_error, policy.get("errback"))
         return policy, seconds if is_limited else math.inf
 
-    @functools.wraps(send)
-    def send_task(*args: Any, retry_policy: dict[str, Any] | None = None, **options: Any) -> Any:
+    def send_within_timeout(send: extensions.SendTask, /, *args: Any, retry_policy: dict[str, Any] | None = None, **options: Any) -> Any:
         policy, limit = prepare(retry_policy)
         with writes.Write(limit):
             # A seventh positional argument is the caller's producer.
             if len(args) > 6 or options.get("connection"):
-                return send(*args, retry_policy=policy, **options)
+                return call(send, *args, retry_policy=policy, **options)
             given = given_producer(options)
             options = {name: value for name, value in options.items() if name not in PRODUCER_OPTIONS}
             with nullcontext(given) if given else pooled_producer(app) as producer:
                 if limit < math.inf and not producer.connection.connected:
                     _connect(producer.connection, policy, options.get("retry", app.conf.task_publish_retry))
-                return send(*args, retry_policy=policy, producer=producer, **options)
+                return call(send, *args, retry_policy=policy, producer=producer, **options)
 
     @functools.wraps(acquire)
     def producer_or_acquire(producer: Any = None) -> Any:
@@ -110,7 +110,7 @@ def limit_publish_time(app: Celery, seconds: float) -> None:
 
             return send_task_message
 
-    patches.SEND_TASK.set(app, send_task)
+    extensions.wrap_send_task(app, send_within_timeout)
     patches.ACQUIRE_PRODUCER.set(app, producer_or_acquire)
     patching.require(app.amqp, "_create_task_sender")
     extensions.extend_sender(app, TrackedSender)
@@ -196,12 +196,18 @@ def fix_delayed_delivery(app: Celery, declares: bool = True) -> None:
     - Only workers declare the delay queues, so before the first worker has run, a delayed task fails with a 404 or is lost. Here the
       sender declares them before its first delayed task, if `declares` is set. Can be removed when Celery declares them for senders.
     """
-    send = app.send_task
     declare = Once(lambda: declare_delays(app))
 
-    @functools.wraps(send)
-    def send_task(
-        name: str, args: Any = None, kwargs: Any = None, countdown: Any = None, eta: Any = None, *rest: Any, **options: Any
+    def delay_and_send(
+        send: extensions.SendTask,
+        /,
+        name: str,
+        args: Any = None,
+        kwargs: Any = None,
+        countdown: Any = None,
+        eta: Any = None,
+        *rest: Any,
+        **options: Any,
     ) -> Any:
         router = app_routing.router_of(app)
         if not router and not options.get("queue") and (queue := routing.addressed_queue(options, app.amqp.queues)):
@@ -221,7 +227,7 @@ def fix_delayed_delivery(app: Celery, declares: bool = True) -> None:
                 declare()
         return send(name, args, kwargs, countdown, eta, *rest, **options)
 
-    patches.SEND_TASK.set(app, send_task)
+    extensions.wrap_send_task(app, delay_and_send)
 
 
 def _check_exchange(options: dict[str, Any]) -> None:

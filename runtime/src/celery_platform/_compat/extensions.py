@@ -2,12 +2,14 @@
 
 The application may have chosen its own subclass, so the final class is built at run time. A mixin that derives from a Celery class goes
 between the application's class and Celery's, and applies only to subclasses of that class. A mixin that derives from `Wrapper` goes in
-front of the application's class. In both groups, a later mixin wraps an earlier one.
+front of the application's class. `_core/composition.py` orders the mixins of backends and requests. Elsewhere, a later mixin wraps an
+earlier one.
 
 Prefer these extension points to a patch:
 
 - For a moment in the life of a worker or a task, use a Celery signal or bootstep.
 - For requests, the consumer, the pool or the result backend, use `add`.
+- For `app.send_task`, use `wrap_send_task`.
 - For event dispatchers, `app.amqp` or `app.log`, use `extend_dispatcher`, `extend_sender` or `extend_logging`.
 - For the body of a task, use `tracer.wrap`.
 - For remote control, subclass the mailbox's `node_cls`, or add a control command.
@@ -26,7 +28,7 @@ from celery import Celery, bootsteps, signals
 from celery.loaders.base import BaseLoader
 from kombu.utils.imports import symbol_by_name
 
-from celery_platform._core import patches
+from celery_platform._core import composition, patches
 
 if TYPE_CHECKING:
     from celery.worker import WorkController
@@ -34,8 +36,11 @@ if TYPE_CHECKING:
 Point = Literal["request", "consumer", "pool", "process_pool", "backend"]
 #: Typed as Any, so that mypy accepts calls of the wrapped class through super().
 Wrapper: Any = object
+SendTask = Callable[..., Any]
 
 _MIXINS = "_celery_platform_mixins"
+_SEND_TASK_LAYERS = "_celery_platform_send_task_layers"
+_ORDERS = {"backend": composition.BACKEND, "request": composition.REQUEST}
 _process_wide: list[tuple[Point, type]] = []
 
 
@@ -52,7 +57,10 @@ def add(point: Point, mixin: type, app: Celery | None = None) -> None:
 
 def extended(point: Point, base: Any, app: Celery) -> Any:
     """Return a class, given as such or by its name, with the mixins that were added for an application."""
-    return subclass(base, [mixin for where, mixin in (*_process_wide, *vars(app).get(_MIXINS, ())) if where == point])
+    mixins = [mixin for where, mixin in (*_process_wide, *vars(app).get(_MIXINS, ())) if where == point]
+    if point in _ORDERS:
+        mixins = composition.innermost_first(_ORDERS[point], mixins)
+    return subclass(base, mixins)
 
 
 def subclass(base: Any, mixins: Iterable[type]) -> Any:
@@ -72,6 +80,38 @@ def _combine(base: type, *mixins: type) -> type:
     middle = [] if any(issubclass(mixin, base) for mixin in inner) else [base]
     # Celery and monitoring tools recognise a pool or a backend by its name and module.
     return type(base.__name__, (*wrappers, *middle, *inner), {"__module__": base.__module__, "__doc__": base.__doc__, "_extends": base})
+
+
+def wrap_send_task(app: Celery, layer: Callable[..., Any]) -> None:
+    """Add a layer to `app.send_task`. The layer receives the next inner `send_task`, followed by the call's arguments.
+
+    Raises:
+        ValueError: if `composition.SENDER` lacks the layer.
+    """
+    if _SEND_TASK_LAYERS not in vars(app):
+        vars(app)[_SEND_TASK_LAYERS] = _SendTaskLayers(app)
+    vars(app)[_SEND_TASK_LAYERS].add(layer)
+
+
+class _SendTaskLayers:
+    """Replaces `app.send_task` only once, so that a wrapper which the application adds later stays in place."""
+
+    def __init__(self, app: Celery) -> None:
+        self.original = self.outermost = app.send_task
+        self.layers: dict[str, Callable[..., Any]] = {}
+
+        @functools.wraps(self.original)
+        def send_task(*args: Any, **options: Any) -> Any:
+            return self.outermost(*args, **options)
+
+        patches.SEND_TASK.set(app, send_task)
+
+    def add(self, layer: Callable[..., Any]) -> None:
+        self.layers[composition.name_of(layer)] = layer
+        send = self.original
+        for outer in composition.innermost_first(composition.SENDER, self.layers.values()):
+            send = functools.partial(outer, send)
+        self.outermost = send
 
 
 def extend_dispatcher(app: Celery, mixin: type) -> None:

@@ -66,9 +66,8 @@ NEW_BACKEND = Patch(
 
 SEND_TASK = Patch(
     "celery.app.base:Celery.send_task",
-    "Adds a layer each for the publish timeout, countdowns on RabbitMQ, Broadcast and per-worker queues, and other brokers. The "
-    "signal `before_task_publish` comes after routing, and cannot change the options. A command also sets up Django here, and a "
-    "timed-out run stops its subprocesses before its retry. A patch of the class redirects tasks while the application is imported.",
+    "Adds the layers of the sender. The signal `before_task_publish` comes after routing, and cannot change the options. A patch of "
+    "the class redirects tasks while the application is imported.",
     per_instance=True,
 )
 ACQUIRE_PRODUCER = Patch(

@@ -23,6 +23,7 @@ GREEN_PACKAGES = frozenset({"gevent", "eventlet", "greenlet"})
 def install(app: Celery) -> None:
     """Apply `fail_on_exit` when a worker starts: all tasks are registered by then, and the pool has not started."""
     signals.worker_init.connect(lambda **_: fail_on_exit(app), weak=False)
+    extensions.add("request", _MemoryErrorRequest)
 
 
 def fail_on_exit(app: Celery) -> None:
@@ -56,16 +57,13 @@ def _failing_on_exit(_: Task, run: Callable[..., Any]) -> Callable[..., Any]:
     return run_and_fail_on_exit
 
 
-def fail_on_memory_error() -> None:
-    """Make a task fail normally if it raises MemoryError, as numpy and pandas do.
+class _MemoryErrorRequest(Request):
+    """Makes a task fail normally if it raises MemoryError, as numpy and pandas do.
 
     Celery re-raises it (celery/worker/request.py, on_failure). That ends the worker's main process, or the pool's thread, whose slot is
     then lost. Can be removed when Celery no longer re-raises it.
     """
-    extensions.add("request", _MemoryErrorRequest)
 
-
-class _MemoryErrorRequest(Request):
     def on_failure(self, exc_info: ExceptionInfo, *args: Any, **kwargs: Any) -> Any:
         error = exception_of(exc_info)
         if isinstance(error, MemoryError):

@@ -7,7 +7,6 @@ otherwise keep working beside its retry.
 
 from __future__ import annotations
 
-import functools
 import math
 import time
 from collections.abc import Callable
@@ -19,8 +18,7 @@ from billiard.pool import soft_timeout_sighandler
 from celery import Celery, Task, signals
 from celery.exceptions import Ignore, SoftTimeLimitExceeded
 
-from celery_platform._compat import tracer
-from celery_platform._core import patches
+from celery_platform._compat import extensions, tracer
 from celery_platform._execution import subprocesses
 
 #: Seconds by which the signal may seem early, because the main process starts its timer before the pool process starts the task.
@@ -56,7 +54,7 @@ def install(app: Celery) -> None:
             tracer.wrap(task, _watching)
 
     signals.worker_init.connect(watch_tasks, weak=False)
-    patches.SEND_TASK.set(app, _before_next_run(app.send_task))
+    extensions.wrap_send_task(app, _end_run_and_send)
 
 
 def run_with_default(seconds: float, trace: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
@@ -112,18 +110,13 @@ def _watching(task: Task, run: tracer.Body) -> tracer.Body:
     return run_and_watch
 
 
-def _before_next_run(send: Callable[..., Any]) -> Callable[..., Any]:
-    """Wrap `send_task`, because `Task.retry` and `Task.replace` publish before the body ends."""
-
-    @functools.wraps(send)
-    def send_task(*args: Any, **options: Any) -> Any:
-        if _run.interruption and (request := _run.request):
-            nesting = options.get("replaced_task_nesting") or 0
-            if nesting > (request.replaced_task_nesting or 0):
-                # The replacement's success would become this task's.
-                _refuse_partial_success()
-            elif options.get("task_id") == request.id:
-                subprocesses.stop_own(request.id)
-        return send(*args, **options)
-
-    return send_task
+def _end_run_and_send(send: extensions.SendTask, /, *args: Any, **options: Any) -> Any:
+    """End an interrupted run first, because `Task.retry` and `Task.replace` publish before the body ends."""
+    if _run.interruption and (request := _run.request):
+        nesting = options.get("replaced_task_nesting") or 0
+        if nesting > (request.replaced_task_nesting or 0):
+            # The replacement's success would become this task's.
+            _refuse_partial_success()
+        elif options.get("task_id") == request.id:
+            subprocesses.stop_own(request.id)
+    return send(*args, **options)

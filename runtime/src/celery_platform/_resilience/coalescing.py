@@ -244,5 +244,5 @@ def install(app: Celery, settings: Settings) -> None:
     """Make an application stamp the selected tasks, and its workers skip the redundant ones."""
     ledger = Ledger(settings)
     signals.before_task_publish.connect(ledger.stamp, weak=False, dispatch_uid=STAMP_HEADER)
-    extensions.add("request", type("Request", (_Request, extensions.Wrapper), {"_ledger": ledger, "_missed": _MissedSkips()}), app)
+    extensions.add("request", type("_Request", (_Request, extensions.Wrapper), {"_ledger": ledger, "_missed": _MissedSkips()}), app)
     extensions.add("backend", _ChordBackend)

@@ -19,7 +19,6 @@ from celery.exceptions import SoftTimeLimitExceeded
 
 from celery_platform._brokers.errors import Blocked
 from celery_platform._compat import extensions
-from celery_platform._core import patches
 from celery_platform._results.retries import is_outage
 
 logger = logging.getLogger("celery_platform.deliveries")
@@ -30,15 +29,13 @@ RETRY_INTERVAL = 1
 
 def install(app: Celery) -> None:
     """Wrap an application's `send_task`, and extend the result backends of this process."""
-    send = app.send_task
 
-    @functools.wraps(send)
-    def send_task(*args: Any, **options: Any) -> Any:
+    def wait_and_send(send: extensions.SendTask, /, *args: Any, **options: Any) -> Any:
         if not _continues_workflow(options):
             return send(*args, **options)
         return _outlasting_outage(app.backend, functools.partial(send, *args, **options))
 
-    patches.SEND_TASK.set(app, send_task)
+    extensions.wrap_send_task(app, wait_and_send)
     extensions.add("backend", _WaitingBackend)
 
 

@@ -1,0 +1,68 @@
+"""The tables of layers agree with the code, and decide the order."""
+
+import re
+from pathlib import Path
+
+import pytest
+from celery import Celery
+
+import celery_platform
+from celery_platform._compat import extensions
+from celery_platform._core import composition
+
+PACKAGE = Path(celery_platform.__file__).parent
+
+
+def definition(layer):
+    """Return the first line of a layer's definition, which may be inside a function."""
+    module, _, name = layer.rpartition(".")
+    source = (PACKAGE / f"{module.replace('.', '/')}.py").read_text()
+    return re.search(rf"(class|def) {name}\(.*", source)[0]
+
+
+@pytest.mark.parametrize(
+    ("table", "call"),
+    [
+        (composition.BACKEND, r'extensions\.add\("backend", (\w+)'),
+        (composition.REQUEST, r'extensions\.add\("request", (?:type\(")?(\w+)'),
+        (composition.SENDER, r"extensions\.wrap_send_task\(app, (\w+)"),
+    ],
+    ids=["backend", "request", "sender"],
+)
+def test_table_lists_every_layer_that_is_added(table, call):
+    added = [name for file in PACKAGE.rglob("*.py") for name in re.findall(call, file.read_text())]
+    listed = [name.rpartition(".")[2] for name in table if name != composition.APPLICATION]
+
+    assert sorted(added) == sorted(listed)
+    assert all(definition(name) for name in table if name != composition.APPLICATION)
+
+
+@pytest.mark.parametrize("table", [composition.BACKEND, composition.REQUEST], ids=["backend", "request"])
+def test_only_wrappers_stand_above_the_applications_class(table):
+    names = list(table)
+    wrappers = [name for name in names if name != composition.APPLICATION and "extensions.Wrapper" in definition(name)]
+
+    assert wrappers == names[: names.index(composition.APPLICATION)]
+
+
+def layer(name):
+    def call(send, /, calls):
+        return send([*calls, name])
+
+    call.__name__ = name
+    return call
+
+
+def test_table_orders_the_senders_layers_and_a_later_wrapper_stays(monkeypatch):
+    outer, middle, inner = map(layer, ("outer", "middle", "inner"))
+    monkeypatch.setattr(composition, "SENDER", dict.fromkeys(map(composition.name_of, (outer, middle, inner))))
+    app = Celery(set_as_current=False)
+    app.send_task = lambda calls: calls
+
+    extensions.wrap_send_task(app, middle)
+    send = app.send_task
+    app.send_task = lambda calls: send([*calls, "application"])
+    for added in (outer, inner, outer):
+        extensions.wrap_send_task(app, added)
+
+    assert app.send_task([]) == ["application", "outer", "middle", "inner"]
