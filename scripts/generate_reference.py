@@ -50,6 +50,9 @@ METRICS_NOTES = f"""
 | `reason` | The [dead letter reason](../explanation/delivery.md#dead-letters) |
 | `worker`, `beat` | The node name of the worker or beat instance |
 
+In `state`, `rejected` means requeued, and `cancelled` means ended by a lost connection or a cold shutdown. A run without a final event
+counts as `unknown` a minute after the deployment's time limit.
+
 Prometheus adds `job` and `instance`, and `application` if the deployment has several applications.
 
 ## Availability
