@@ -20,6 +20,9 @@ Set these variables in your inventory's `group_vars` or `host_vars`. A dotted na
 `queues` key of an entry in `celery_worker_list`. If the Default column is empty, see the description or the role's `defaults/main.yml`.
 "Used in" links to at most three of the templates, task files and Python classes that read the setting.
 The links come from a search for its name, so they can be incomplete.
+
+A size is a number of bytes, or has a unit: `512Mi`, `2GB`, `1.5 GiB`. Units are powers of 1024, except Redis' `k`, `m` and `g` and
+RabbitMQ's `kB`, `MB` and `GB`. Inventory files are UTF-8, and an encrypted file cannot have a byte order mark.
 """
 COLUMNS = "| Variable | Default | Type or values | Description | Used in |\n|---|---|---|---|---|\n"
 VARIABLES = re.compile(r"<!-- BEGIN_ANSIBLE_DOCS -->(.*)<!-- END_ANSIBLE_DOCS -->", re.DOTALL)
