@@ -48,7 +48,7 @@ def test_secrets_are_encrypted_and_deployed_with_their_password(shop: Path) -> N
     blocks = [block for language, block in re.findall(r"```(\w*)\n(.*?)```", section, re.DOTALL) if not language]
     lines = [line.partition("#")[0].split() for block in blocks for line in block.splitlines()]
     commands = [words for words in lines if words and words[1] != "environment"]
-    assert [words[1] for words in commands] == ["-e", "encrypt", "-i", "-i", "-e"]
+    assert [words[1] for words in commands] == ["-e", "-e", "-i", "-i", "-e"]
 
     place = str(shop.relative_to(REPOSITORY))
     prompts = dict.fromkeys(["New Vault password: ", "Confirm New Vault password: ", "Vault password: "], "typed by hand")
