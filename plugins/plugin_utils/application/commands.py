@@ -26,8 +26,9 @@ FILE_PATTERN = re.compile(r"[^.]*\*[^.]*\.\w+")
 PATTERN_OPTION = re.compile(r"-i|-i?(name|path|wholename|regex)|--[\w-]*(clude|ignore|pattern|glob|match|filter|wildcards)[\w-]*")
 #: Programs whose arguments are paths, even without a slash.
 FILE_PROGRAMS = {"cat", "chmod", "chown", "cp", "gzip", "ln", "ls", "mkdir", "mv", "rm", "rmdir", "tar", "touch"}
-#: The options whose argument is SQL or JavaScript, in which a backtick is a quote. Other programs, such as sed, have a `-e` too.
-CODE_OPTION = re.compile(r"(\b(mysql|mariadb|dbshell|node)\s(.*\s)?-e|\s--(execute|eval|command))[\s=]+\"")
+#: The options whose argument is SQL or JavaScript, in which a backtick is a quote, and the programs whose `-e` means something else.
+CODE_OPTION = re.compile(r"\s(-[A-Z]*e|--(execute|eval|command))[\s=]+\"")
+TEXT_PROGRAM = re.compile(r"(^|[\s/])(echo|grep|sed)\s")
 #: The variables that every command has, apart from the application's.
 SYSTEM_VARIABLES = {"CREDENTIALS_DIRECTORY", "HOME", "PATH", "PWD", "TMPDIR", "USER"}
 VARIABLE = re.compile(r"(?<!\\)\$\{?([A-Za-z_]\w*)")
@@ -90,7 +91,8 @@ def shell_syntax(commands: Iterable[str], variables: Iterable[str]) -> list[str]
         double_quoted = " ".join(text for text in QUOTED.findall(command) if text.startswith('"'))
         found += OPERATOR.findall(FIND_TERMINATOR.sub(r"\1", unquoted))
         found += SUBSTITUTION.findall(unquoted)
-        interpreted = scripts + ("`" if CODE_OPTION.search(command) else "")
+        has_code = CODE_OPTION.search(command) and not TEXT_PROGRAM.search(unquoted)
+        interpreted = scripts + ("`" if has_code else "")
         found += [start for start in SUBSTITUTION.findall(double_quoted) if start not in interpreted]
         found += HOME_DIRECTORY.findall(unquoted)
         found += _path_wildcards(unquoted)
