@@ -22,11 +22,21 @@ for number in range(5):
     app.send_task("works" if number else "fails", ("s3cret",), task_id=f"waiting-{number}")
 app.control.revoke("revoked")
 """
+SEND_AGAIN = """
+import time
+from celery_platform.worker import app
+app.control.revoke("tomorrow")
+app.backend.mark_as_done("succeeded", 1)
+time.sleep(1.5)
+app.send_task("echo", task_id="tomorrow", countdown=900)
+app.send_task("echo", task_id="succeeded", countdown=900)
+"""
 
 
 @pytest.fixture
-def listed(site, restricted_rabbitmq, rabbit):
+def listed(site, restricted_rabbitmq, rabbit, redis_url):
     """Send tasks, and return a function that runs a command with their listing."""
+    site.set(result_backend=f"{redis_url}/1")
     site.write(SHOP)
     site.run("python", "-c", SEND)
     site.environment[LISTING_VARIABLE] = "yes"
@@ -71,6 +81,23 @@ def test_unknown_id_is_reported_and_not_recorded_as_a_task(listed):
     assert listed("task", "soon")["state"] == "revoked"
 
 
+def test_id_that_is_used_again_names_the_task_that_will_run(site, listed):
+    site.run("python", "-c", SEND_AGAIN)
+
+    assert listed("task", "tomorrow", only_id="tomorrow")["state"] == "scheduled"
+    assert listed("revoke", "succeeded", "--dry-run", only_id="succeeded")["was"] == "scheduled"
+
+
+def test_second_revoke_of_a_mistyped_id_finds_no_task(site, listed):
+    site.run("python", "-c", "from celery_platform.worker import app; app.backend.mark_as_revoked('typo')")
+
+    again = listed("revoke", "typo", only_id="typo")
+
+    assert "no waiting task" in again["outcome"]
+    assert TASKS_LINE not in again["stderr"]
+    assert "No task with it is waiting" in listed("task", "typo", only_id="typo")["meaning"]
+
+
 def test_listing_stops_at_its_limit_and_says_so(listed, monkeypatch):
     monkeypatch.setattr(rabbitmq_tasks, "MOST_LISTED", 2)
 
@@ -79,6 +106,15 @@ def test_listing_stops_at_its_limit_and_says_so(listed, monkeypatch):
     assert (None, 3, None) in counts(counted)
     assert "so 4 were not read" in counted["notice"]
     assert (found["state"], "the ID may be wrong" in found["meaning"]) == ("undetermined", True)
+
+
+def test_id_that_is_used_again_is_found_and_cancelled_on_redis(site, redis_url):
+    site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1")
+    site.write(SHOP)
+    site.run("python", "-c", SEND.replace("86_400", "800") + SEND_AGAIN)
+
+    assert json.loads(cli(site, "task", "tomorrow", "--json").stdout)["state"] == "scheduled"
+    assert cli(site, "revoke", "succeeded").stdout == "The scheduled task was cancelled.\n"
 
 
 def test_listing_is_ignored_while_the_release_still_uses_redis(site, redis_url):

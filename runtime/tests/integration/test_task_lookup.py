@@ -47,7 +47,7 @@ def test_search_finds_a_task_in_every_place(redis_url):
     list(RedisBacklog(store).set_aside("default", "flood"))
 
     def state(id):
-        found = Search(store, id).reserved() or Search(store, id).waiting(["default"])
+        found = Search(store, id).reserved() or next(Search(store, id).waiting(["default"]), None)
         return found and (found.state, found.queue, found.due)
 
     assert state("queued") == state('é "quoted"') == ("queued", "default", None)

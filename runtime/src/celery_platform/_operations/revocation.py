@@ -19,7 +19,7 @@ from celery_platform._control.revokes import LOAD_COMMAND
 from celery_platform._control.scheduled_tasks import ScheduledTask, ScheduledTasks
 from celery_platform._dead_letters.model import Original
 from celery_platform._operations import task_lookup
-from celery_platform._operations.task_lookup import DEAD, FINISHED, RUNNING, UNDETERMINED, UNKNOWN, Fields
+from celery_platform._operations.task_lookup import DEAD, FINISHED, REVOKED, RUNNING, UNDETERMINED, UNKNOWN, Fields
 from celery_platform.exceptions import PlatformError
 from celery_platform.settings import Settings
 
@@ -31,6 +31,7 @@ NOT_FOUND = {
     UNKNOWN: "No task has this ID, so no waiting task was cancelled. Check the ID.",
     UNDETERMINED: "The task was not found, so the ID may be wrong.",
 }
+ALREADY_REVOKED = "This ID was revoked before, and no waiting task was found with it."
 #: The headers of a task that result backends store with its state.
 STORED_HEADERS = ("task", "argsrepr", "kwargsrepr", "retries", "group", "parent_id", "periodic_task_name", "stamps", "stamped_headers")
 
@@ -65,6 +66,8 @@ def validate(task: Fields, terminate: bool, settings: Settings) -> None:
 
 def doubt(task: Fields) -> str:
     """Return the warning about the ID of a task that `look_up` has not found, or ''."""
+    if task["state"] == REVOKED and "queue" not in task:
+        return ALREADY_REVOKED
     return "" if task.get("result_state") == states.FAILURE else NOT_FOUND.get(task["state"], "")
 
 

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import functools
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from datetime import UTC, datetime
 from typing import Any
 
@@ -52,6 +53,7 @@ MEANINGS = {
     UNDETERMINED: "The task was not found, so the ID may be wrong. It may also be waiting in RabbitMQ, whose queues were not searched.",
 }
 PERHAPS_REPLAYED = "The task has failed, and has no dead letter. RabbitMQ's queues were not searched, so a replay of it may be waiting."
+ONLY_REVOKED = "This ID is revoked. No task with it is waiting or running."
 BEYOND_LIMIT = "The task was not found, so the ID may be wrong. It may also be among the tasks that were not read."
 FROM_BACKUP = "The task was restored from a backup, and may have run since. It runs only if its dead letter is replayed."
 UNRECORDED = "The task has done its work, but its result could not be stored. A replay of its dead letter would run it again."
@@ -65,10 +67,13 @@ FIELDS = (
 Fields = dict[str, Any]
 
 
-def look_up(app: Celery, settings: Settings, letters: Store, id: str, listing: Listing | None = None) -> Fields:
+def look_up(
+    app: Celery, settings: Settings, letters: Store, id: str, listing: Listing | None = None, *, is_thorough: bool = False
+) -> Fields:
     """Return a task's `state` with its `meaning`, and whatever is known of its name, queue, attempts, worker and times.
 
     `incomplete` names the sources that could not be read, if any. On RabbitMQ, only a `listing` can show a waiting task.
+    Unless `is_thorough` is set, a stored success ends the search, although its ID may have been used again.
 
     Raises:
         WalkInterrupted: if a Redis queue changes too fast to be searched.
@@ -82,11 +87,27 @@ def look_up(app: Celery, settings: Settings, letters: Store, id: str, listing: L
             unread.append(f"{source} ({masker(settings)(str(error))[:ERROR_LENGTH]})")
             return {}
 
+    @functools.cache
+    def revokes() -> Fields:
+        return read("the revokes", lambda: stored_revokes(app, settings))
+
+    def is_stopped(task: Fields) -> bool:
+        return is_revoked(task.get("headers", {}) | {"id": id}, revokes(), encode)
+
+    def in_queues() -> Fields:
+        """Return the first task with the ID that will run, or else a revoked task."""
+        revoked: Fields = {}
+        for task in _in_redis(settings, id) if settings.uses_redis_broker else _in_listing(listing, id):
+            if not is_stopped(task):
+                return task
+            revoked = revoked or task
+        return revoked
+
     result = _result(app, settings, id)
     found: Fields = {}
     # A failed task may have been replayed, so only a success makes the search unnecessary.
-    if result.get("result_state") != states.SUCCESS:
-        found = read("the queues", lambda: _in_redis(settings, id)) if settings.uses_redis_broker else _in_listing(listing, id)
+    if is_thorough or result.get("result_state") != states.SUCCESS:
+        found = read("the queues", in_queues)
         # A task that is acknowledged early has no record while it runs.
         if not found or found["state"] == search.RESERVED:
             found |= read("the workers", lambda: at_worker(app, id, _all_workers(app, settings)))
@@ -100,9 +121,9 @@ def look_up(app: Celery, settings: Settings, letters: Store, id: str, listing: L
             found = {"state": UNDETERMINED, "meaning": NOT_SEARCHED}
         else:
             found = _not_found(result, settings, listing)
-    headers = found.pop("headers", {}) | {"id": id}
-    if found["state"] not in (RUNNING, FINISHED, DEAD, UNKNOWN, REVOKED) and not unread:
-        found |= read("the revokes", lambda: _revoke(app, settings, headers))
+    if found["state"] not in (RUNNING, FINISHED, DEAD, UNKNOWN, REVOKED) and not unread and is_stopped(found):
+        found["state"] = REVOKED
+    found.pop("headers", None)
     if unread:
         found["incomplete"] = f"Cannot read {'; '.join(unread)}"
     fields = {"id": id, "state": found["state"], "meaning": MEANINGS[found["state"]]} | result | found
@@ -112,9 +133,10 @@ def look_up(app: Celery, settings: Settings, letters: Store, id: str, listing: L
 def _not_found(result: Fields, settings: Settings, listing: Listing | None) -> Fields:
     """Return the state of a task that is neither in the queues that were searched, nor at a worker, nor a dead letter."""
     stored = result.get("result_state")
+    is_complete = settings.uses_redis_broker or (listing and not listing.unread)
     if stored == states.REVOKED and result.get("reason") != "skipped":
-        return {"state": REVOKED}
-    if settings.uses_redis_broker or (listing and not listing.unread):
+        return {"state": REVOKED, "meaning": ONLY_REVOKED if is_complete else MEANINGS[REVOKED]}
+    if is_complete:
         return {"state": FINISHED if stored in states.READY_STATES else UNKNOWN}
     if stored in states.READY_STATES and stored != states.FAILURE:
         return {"state": FINISHED}
@@ -123,13 +145,12 @@ def _not_found(result: Fields, settings: Settings, listing: Listing | None) -> F
     return {"state": UNDETERMINED, "meaning": PERHAPS_REPLAYED if stored == states.FAILURE else MEANINGS[UNDETERMINED]}
 
 
-def _in_listing(listing: Listing | None, id: str) -> Fields:
-    for task in listing.tasks if listing else ():
-        if task.id == bounded_name(id):
-            retries = task.headers.get("retries")
-            fields = {"state": task.state, "task": task.name, "queue": task.queue, "headers": task.headers}
-            return fields | {"due": _time(task.due or None), "earlier_attempts": retries if is_number(retries) and retries else None}
-    return {}
+def _in_listing(listing: Listing | None, id: str) -> Iterator[Fields]:
+    matches = [task for task in listing.tasks if task.id == bounded_name(id)] if listing else []
+    for task in sorted(matches, key=lambda task: task.due):
+        retries = task.headers.get("retries")
+        fields = {"state": task.state, "task": task.name, "queue": task.queue, "headers": task.headers}
+        yield fields | {"due": _time(task.due or None), "earlier_attempts": retries if is_number(retries) and retries else None}
 
 
 def _time(timestamp: Any) -> str | None:
@@ -140,13 +161,18 @@ def _name(value: Any) -> str:
     return str(value)[:MAX_NAME_LENGTH]
 
 
-def _in_redis(settings: Settings, id: str) -> Fields | None:
+def _in_redis(settings: Settings, id: str) -> Iterator[Fields]:
     with open_store(settings) as store:
         finder = search.Search(store, id)
+        if reserved := finder.reserved():
+            yield _described(reserved)
+        yield from map(_described, finder.waiting([queue.name for queue in settings.queues]))
         # A worker may take the task while the queues are read.
-        found = finder.reserved() or finder.waiting([queue.name for queue in settings.queues]) or finder.reserved()
-    if not found:
-        return None
+        if reserved := finder.reserved():
+            yield _described(reserved)
+
+
+def _described(found: search.Found) -> Fields:
     earlier: list[Any] = [count for name in ("retries", RUNS_HEADER) if is_number(count := found.fields.get(name))]
     return {
         "state": found.state,
@@ -157,10 +183,6 @@ def _in_redis(settings: Settings, id: str) -> Fields | None:
         "due": _time(found.due),
         "headers": found.fields,
     }
-
-
-def _revoke(app: Celery, settings: Settings, headers: Fields) -> Fields | None:
-    return {"state": REVOKED} if is_revoked(headers, stored_revokes(app, settings), encode) else None
 
 
 def _all_workers(app: Celery, settings: Settings) -> list[str] | None:

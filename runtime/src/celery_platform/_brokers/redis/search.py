@@ -43,11 +43,8 @@ class Search:
         self._store, self._client, self._prefix, self._id = store, store.client, store.prefix, id
         self._hint = search_text([id])
 
-    def waiting(self, queues: Sequence[str]) -> Found | None:
-        """Return the task if it is queued, scheduled, held or set aside. The order follows the ways in which tasks move."""
-        return next(self._waiting(queues), None)
-
-    def _waiting(self, queues: Sequence[str]) -> Iterator[Found]:
+    def waiting(self, queues: Sequence[str]) -> Iterator[Found]:
+        """Yield the tasks with the ID that are queued, scheduled, held or set aside. The order follows the ways in which tasks move."""
         for queue in queues:
             for priority in PRIORITIES:
                 yield from self._in_list(QUEUED, queue, self._prefix + list_key(queue, priority))

@@ -30,7 +30,7 @@ def revoke(id: str, terminate: bool, dry_run: bool, as_json: bool) -> None:
     settings = read_settings()
     with open_deployment() as (app, letters):
         try:
-            task = look_up(app, settings, letters, id, given_listing())
+            task = look_up(app, settings, letters, id, given_listing(), is_thorough=True)
             revocation.validate(task, terminate, settings)
             doubt = revocation.doubt(task)
             if dry_run:
