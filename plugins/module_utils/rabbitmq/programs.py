@@ -358,9 +358,15 @@ ListQueue = fun({Name, Queue}, Room) ->
     ReadAll(Server, Listed, Show("ready", Name), 0),
     Print("unread", [Name, integer_to_binary(length(Ready) - length(Listed))]),
     Room - length(Listed) end,
+Existing = fun(Part) -> [{Name, Queue} || Name <- Part, Queue <- Lookup(Name)] end,
+Allot = fun({_, Queue} = Entry, Room) ->
+    {_, Ready} = TakenAndReady(amqqueue:get_pid(Queue)),
+    {{Entry, Room}, max(0, Room - length(Ready))} end,
 true = rabbit:is_running(),
-[lists:foldl(ListQueue, Most, [{Name, Queue} || Name <- Part, Queue <- Lookup(Name)])
- || Part <- [First, lists:filter(IsSelected, AllNames() -- First)]],
+% The shortest delays get the room first, but are read last, because countdowns travel towards them.
+{Delays, _} = lists:mapfoldr(Allot, Most, Existing(First)),
+[ListQueue(Entry, Room) || {Entry, Room} <- Delays],
+lists:foldl(ListQueue, Most, Existing(lists:filter(IsSelected, AllNames() -- First))),
 done
 """
 

@@ -7,6 +7,8 @@ import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.backups import rabbitmq_tasks
 
 from celery_platform._core.text import LISTING_VARIABLE, TASKS_LINE
+from celery_platform._operations.backlog import count_listed
+from celery_platform._operations.rabbitmq_listing import Listing
 from support.node_control import rabbit
 from support.shop import SHOP
 from support.sites import cli, wait_for
@@ -105,7 +107,14 @@ def test_listing_stops_at_its_limit_and_says_so(listed, monkeypatch):
 
     assert (None, 3, None) in counts(counted)
     assert "so 4 were not read" in counted["notice"]
+    assert [row["id"] for row in listed("backlog", "waits")["scheduled"]] == ["soon", "revoked"]
     assert (found["state"], "the ID may be wrong" in found["meaning"]) == ("undetermined", True)
+
+
+def test_number_of_scheduled_tasks_is_unknown_beyond_the_limit():
+    rows = count_listed(Listing([], unread={"": 1}, limit=0), ["default"], {})
+
+    assert [(row.queue, row.waiting, row.scheduled) for row in rows] == [("default", 0, None)]
 
 
 def test_id_that_is_used_again_is_found_and_cancelled_on_redis(site, redis_url):

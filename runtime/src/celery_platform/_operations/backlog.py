@@ -112,7 +112,9 @@ def count_listed(listing: Listing, queues: list[str], revokes: Revokes) -> list[
             tally.add(task.queue, Summary(task.name), now)
         elif not is_revoked(task.headers, revokes, encode):
             tally.add(task.queue, Summary(task.name, due=inf), now)
-    return [*tally.rows(), *(Row.unexamined(queue, listing.unread[queue]) for queue in queues if queue in listing.unread)]
+    # An unread countdown may belong to any queue.
+    incomplete = [queue for queue in queues if queue in listing.unread or "" in listing.unread]
+    return [*tally.rows(), *(Row.unexamined(queue, listing.unread.get(queue, 0)) for queue in incomplete)]
 
 
 @contextmanager
