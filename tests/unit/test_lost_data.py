@@ -48,6 +48,16 @@ def test_loss_is_detected(live, given, is_lost):
     assert bool(identity(live, **given)["losses"]) == is_lost
 
 
+def test_newest_record_decides_when_a_host_has_missed_an_accepted_loss():
+    accepted = RECORD | {"time": 2, "brokers": {"redis": {"id": "new", "hosts": ["a"]}}}
+    answers = {"missed": {"record": RECORD}, "a": {"live": {"redis": {"0": "new"}}, "record": accepted}}
+    facts = {"places": PLACES, "backed_up": {}, "restored": {}, "accept": False, "moves": False}
+
+    planned = data_identity.plan({}, answers=answers, deployment=DEPLOYMENT, groups={"redis": ["a"], "rabbitmq": []}, **facts)
+
+    assert planned["losses"] == []
+
+
 def test_status_asks_a_broker_that_the_limit_excludes():
     fleet = SimpleNamespace(
         deployment={"record": DEPLOYMENT},

@@ -5,6 +5,7 @@ import time
 import pytest
 
 from celery_platform._control.revoke_stores import encode, latest
+from celery_platform._core import layout
 from celery_platform._core.revoke_rules import CREATED_HEADER, UNDATED_AGE, is_revoked
 
 BY_ID, BY_STAMP = {"id": "reminder"}, {"id": "other", "stamps": {"customer": [41, 42]}}
@@ -33,3 +34,9 @@ def test_undated_task(task, age, expected):
 def test_latest_time_of_each_valid_revoke_is_kept():
     revokes = latest([('"a"', 3), ('"a"', 1), ("[1]", 2), ('"b"', float("nan")), ('["shop", {"b": 1, "a": 2}]', 2)])
     assert revokes == {'"a"': 3, encode(["shop", {"a": 2, "b": 1}]): 2}
+
+
+def test_oldest_revokes_give_way_at_the_limit(monkeypatch):
+    monkeypatch.setattr(layout, "MAX_REVOKES", 2)
+
+    assert list(latest([('"new"', 3), ('"oldest"', 1), ('"old"', 2)])) == ['"old"', '"new"']

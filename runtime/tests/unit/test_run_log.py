@@ -14,7 +14,7 @@ def test_runs_that_the_schedule_file_lacks_are_recovered(tmp_path):
     RunLog(first).add(sent)
     first.close()
     with (tmp_path / "schedule.runs").open("a") as file:
-        file.write('["removed", 1, 1]\n["waiting", 99999')
+        file.write('["sent", 1, 7]\n["removed", 1, 1]\n["waiting", 99999')
 
     second = PersistentScheduler(app, schedule_filename=str(tmp_path / "schedule"))
     RunLog(second).recover()
