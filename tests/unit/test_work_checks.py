@@ -143,3 +143,12 @@ def test_only_a_run_that_activated_a_revision_is_a_deploy():
     log = [{"id": name, "operation": name, "started": at(start), "ended": end and at(end)} for name, start, end in runs]
     fleet = SimpleNamespace(call=lambda hosts, _: {"one": {"runs": log}})
     assert deploy_times(fleet, "one", [1.5, 6, 30], 60) == [(1, 2), (5, 7), (9, 60)]
+
+
+def test_shell_that_is_open_during_a_deploy_is_no_deploy():
+    at = "1970-01-01T00:00:0{}.000Z".format
+    log = [
+        {"id": name, "operation": name, "started": at(start), "ended": at(end)} for name, start, end in [("exec", 1, 9), ("deploy", 2, 4)]
+    ]
+    fleet = SimpleNamespace(call=lambda hosts, _: {"one": {"runs": log}})
+    assert deploy_times(fleet, "one", [3, 3.5], 60) == [(2, 4)]

@@ -37,7 +37,12 @@ def deploy_times(fleet: Fleet, host: str, activations: Sequence[float], now: flo
         ended = run["ended"] or following["started"]
         with suppress(ValueError):
             times.append((_seconds(run["started"]), _seconds(ended) if ended else now))
-    return [(start, end) for start, end in times if any(start <= activation <= end for activation in activations)]
+    deploys = set()
+    for activation in activations:
+        # A longer run, such as an open shell, only overlaps the deploy.
+        if around := [(start, end) for start, end in times if start <= activation <= end]:
+            deploys.add(min(around, key=lambda run: run[1] - run[0]))
+    return sorted(deploys)
 
 
 def _seconds(time: str) -> float:
