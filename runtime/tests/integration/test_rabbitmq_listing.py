@@ -86,7 +86,8 @@ def test_unknown_id_is_reported_and_not_recorded_as_a_task(listed):
 def test_id_that_is_used_again_names_the_task_that_will_run(site, listed):
     site.run("python", "-c", SEND_AGAIN)
 
-    assert listed("task", "tomorrow", only_id="tomorrow")["state"] == "scheduled"
+    found = listed("task", "tomorrow", only_id="tomorrow")
+    assert (found["state"], "Its ID was revoked before it was sent" in found["meaning"]) == ("scheduled", True)
     assert listed("revoke", "succeeded", "--dry-run", only_id="succeeded")["was"] == "scheduled"
 
 

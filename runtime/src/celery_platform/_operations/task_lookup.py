@@ -54,6 +54,7 @@ MEANINGS = {
 }
 PERHAPS_REPLAYED = "The task has failed, and has no dead letter. RabbitMQ's queues were not searched, so a replay of it may be waiting."
 ONLY_REVOKED = "This ID is revoked. No task with it is waiting or running."
+REVOKED_EARLIER = "Its ID was revoked before it was sent, so a worker that has not restarted since then may discard it."
 BEYOND_LIMIT = "The task was not found, so the ID may be wrong. It may also be among the tasks that were not read."
 FROM_BACKUP = "The task was restored from a backup, and may have run since. It runs only if its dead letter is replayed."
 UNRECORDED = "The task has done its work, but its result could not be stored. A replay of its dead letter would run it again."
@@ -121,8 +122,11 @@ def look_up(
             found = {"state": UNDETERMINED, "meaning": NOT_SEARCHED}
         else:
             found = _not_found(result, settings, listing)
-    if found["state"] not in (RUNNING, FINISHED, DEAD, UNKNOWN, REVOKED) and not unread and is_stopped(found):
-        found["state"] = REVOKED
+    if found["state"] not in (RUNNING, FINISHED, DEAD, UNKNOWN, REVOKED) and not unread:
+        if is_stopped(found):
+            found["state"] = REVOKED
+        elif encode(id) in revokes():
+            found["meaning"] = f"{MEANINGS[found['state']]} {REVOKED_EARLIER}"
     found.pop("headers", None)
     if unread:
         found["incomplete"] = f"Cannot read {'; '.join(unread)}"
