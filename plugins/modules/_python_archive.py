@@ -24,7 +24,6 @@ path: {description: The archive for the host., returned: success, type: str}
 """
 
 import hashlib
-import json
 import os
 import re
 import subprocess
@@ -35,16 +34,9 @@ from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..module_utils.builds.python_download import PythonSource
 from ..module_utils.builds.requirements_file import without_logins
 from ..module_utils.host.generated import create_ignored
-
-
-def _catalog(version: str, architecture: str, archive: str, sha256: str) -> str:
-    """Return a list of downloads in uv's format, whose only entry is a local archive."""
-    major, minor, patch = [*map(int, version.split(".")), 0][:3]
-    entry = {"name": "cpython", "major": major, "minor": minor, "patch": patch, "url": Path(archive).as_uri(), "sha256": sha256.lower()}
-    entry |= {"os": "linux", "libc": "gnu", "arch": {"family": architecture}}
-    return json.dumps({f"cpython-{major}.{minor}.{patch}-linux-{architecture}-gnu": entry})
 
 
 def _owned_by_root(member: tarfile.TarInfo) -> tarfile.TarInfo:
@@ -68,13 +60,8 @@ def package(version: str, architecture: str, prefix: str, dest: str, mirror: str
     create_ignored(result.parent, mode=0o755)
     with tempfile.TemporaryDirectory(dir=dest) as name:
         work = Path(name).resolve()
-        environment = os.environ | {"UV_PYTHON_DOWNLOADS": "manual", "UV_SYSTEM_CERTS": "1"}
-        if archive:
-            (work / "catalog.json").write_text(_catalog(version, architecture, archive, sha256))
-            environment["UV_PYTHON_DOWNLOADS_JSON_URL"] = str(work / "catalog.json")
-            environment.pop("UV_PYTHON_INSTALL_MIRROR", None)
-        elif mirror:
-            environment["UV_PYTHON_INSTALL_MIRROR"] = mirror
+        environment = PythonSource(mirror, archive, sha256).environment(os.environ, version, architecture, work)
+        environment |= {"UV_PYTHON_DOWNLOADS": "manual", "UV_SYSTEM_CERTS": "1"}
         command = [sys.executable, "-m", "uv", "python", "install", "--no-bin", f"--install-dir={work}/python", request]
         done = subprocess.run(command, env=environment, capture_output=True, text=True, stdin=subprocess.DEVNULL, check=False)  # noqa: S603
         if done.returncode:

@@ -1,12 +1,15 @@
 """`celery-stack init` in an application's repository."""
 
+import hashlib
 import json
 import os
+import platform
 import pty
 import re
 import shutil
 import subprocess
 import sys
+import tarfile
 import zipfile
 from pathlib import Path
 
@@ -366,3 +369,31 @@ def test_question_names_the_files_that_gave_no_command(tmp_path):
     status, output = init(tmp_path, *LAB)
 
     assert (status, "no command was taken from start.sh" in output) == (2, True), output
+
+
+def test_standalone_python_comes_from_the_inventorys_archive(tmp_path, monkeypatch):
+    monkeypatch.setenv("UV_PYTHON_INSTALL_DIR", str(tmp_path / "managed"))
+    # The outdated pin ends the inspection before the installation, which keeps the test quick.
+    source = write(tmp_path / "shop", {"requirements.txt": "celery==5.0.5\n", "shop.py": APPLICATION})
+    name, archive = f"python3.{sys.version_info.minor}", source / "celery-stack/python.tar.gz"
+    files = {f"bin/{name}": f'#!/bin/sh\nexec {sys.executable} "$@"\n'}
+    variables = "# system configuration generated and used by the sysconfig module\nbuild_time_vars = {}\n"
+    files[f"lib/{name}/_sysconfigdata__linux.py"] = variables
+    write(tmp_path / "python", files)
+    (tmp_path / "python/bin" / name).chmod(0o755)
+    assert "uv cannot provide one" in init(source, f"--python={platform.python_version()}")[1]
+    with tarfile.open(archive, "w:gz") as tar:
+        tar.add(tmp_path / "python", "python")
+    main = source / "celery-stack/inventory/group_vars/all/main.yml"
+    settings = main.read_text()
+
+    def report(checksum):
+        download = {"archive": "{{ inventory_dir }}/../python.tar.gz", "sha256": checksum}
+        main.write_text(settings + yaml.safe_dump({"celery_app_python_download": download}))
+        status, output = init(source)
+        assert (status, "Upgrade these packages" in output) == (0, True), output
+        return output
+
+    assert "uv cannot provide one" not in report(hashlib.sha256(archive.read_bytes()).hexdigest())
+    assert "Hash mismatch" in report("f" * 64)
+    assert not list(tmp_path.glob("managed/cpython*"))

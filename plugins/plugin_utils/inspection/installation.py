@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import os
+import platform
 import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from importlib import metadata
@@ -23,6 +24,7 @@ from ...module_utils.builds import host_configuration, lock_file, pins, wheels
 from ...module_utils.builds.build_errors import BuildError
 from ...module_utils.builds.build_system import builders, pyproject
 from ...module_utils.builds.project_install import VERSION_FILE, version_variables
+from ...module_utils.builds.python_download import PythonSource
 from ...module_utils.builds.python_probe import path_file
 from ...module_utils.builds.required_python import required_python
 from ...module_utils.builds.requirements_file import (
@@ -41,6 +43,7 @@ from ...module_utils.sources.repository import clone_name, fetch, subdirectory_o
 from ...module_utils.sources.selection import ALWAYS_EXCLUDED, chosen_files, is_tracked_sample, left_out
 from ...module_utils.sources.version import version_file
 from ..application.sources import FRAGMENT, application_source, requirements_in
+from ..project_files import project_path
 from . import entry_points, manifests, native, trial_build, upgrades
 from .database import Database
 from .evidence import Evidence
@@ -231,9 +234,9 @@ class Installation:
         examples = self.findings.variables | self.evidence.examples | self.evidence.samples | self.answers.stand_ins
         return Database(self.packages, self.findings.imports, examples, self.answers.stand_ins)
 
-    def uv(self, *arguments: str) -> str:
+    def uv(self, *arguments: str, inherited: Mapping[str, str] = os.environ) -> str:
         """Run uv with pip's indexes. Return its error, or '' if it succeeds."""
-        variables = version_variables(self.directory) | dict(os.environ) | self.answers.build_variables
+        variables = version_variables(self.directory) | dict(inherited) | self.answers.build_variables
         program, environment = wheels.uv_like_pip(variables, "", "cannot install the application")
         # The operator's PATH serves only to find an interpreter.
         search_path = f"{environment.get('PATH', os.defpath)}{os.pathsep}{Path(sys.executable).parent}"
@@ -251,13 +254,32 @@ class Installation:
         )
         return without_logins(done.stderr).strip() or "uv failed" if done.returncode else ""
 
+    def _create_python(self) -> str:
+        """Create the environment `python` from the Python that the hosts will get. Return uv's error, or '' if it succeeds."""
+        command = ["venv", "--no-project", f"--python=cpython@{self.python}", "python"]
+        if self.debian:
+            return self.uv(*command)
+        command.append("--managed-python")
+        download = self.answers.inventory.get("celery_app_python_download")
+        if not isinstance(download, dict) or not download:
+            return self.uv(*command)
+        mirror, archive, sha256 = (str(download.get(key) or "") for key in ("mirror", "archive", "sha256"))
+        source = PythonSource(mirror, archive and project_path(archive), sha256)
+        environment = source.environment(os.environ, self.python, platform.machine(), self.work)
+        environment |= {"UV_PYTHON_DOWNLOADS": "automatic", "UV_PYTHON_INSTALL_DIR": str(self.work / "standalone")}
+        error = self.uv(*command, inherited=environment)
+        # An archive is built for the hosts, so a controller of another platform needs uv's own build.
+        if error and archive and not self.uv(*command):
+            return ""
+        return error
+
     def find_python(self) -> None:
         """Provide the hosts' Python in the directory `python`. uv may download it. If that fails, any other serves for a draft."""
         self.announce(f"Looking for Python {self.python}")
         if not (self.allows(self.python) or self.debian):
             problem = f"The application requires Python {self.requires_python}, but the hosts would run {self.python}."
             self.failure = Obstacle(f"{problem} Workers need {min(DEBIAN_PYTHONS)} or later. Widen the requirement, or use --python.")
-        if error := self.uv("venv", "--no-project", f"--python=cpython@{self.python}", *["--managed-python"] * (not self.debian), "python"):
+        if error := self._create_python():
             if self.debian:
                 problem = f"The application was not checked on Python {self.python}, which the hosts will use. uv cannot provide it"
             else:
