@@ -277,6 +277,27 @@ def test_failure_reaches_the_result_of_a_body_that_is_a_chain(site, redis_url):
         wait_for("the body's success", lambda: state(last) == "SUCCESS", why=site.log)
 
 
+SEND_NESTED_CHORD = """
+from celery import chord
+from celery_platform.worker import app
+part = app.tasks["part"]
+inner = chord([part.si(1), part.si(2).set(expires=-1)], part.si(3)).on_error(part.si("inner"))
+chord([part.si(4), inner], part.si(5).set(task_id="outer")).on_error(app.signature("told")).delay()
+"""
+
+
+def test_failure_of_a_nested_chord_calls_each_errback_once(site, redis_url):
+    site.write(SHOP)
+    site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1", key_prefix="shop:", log_arguments="true")
+    site.run("python", "-c", SEND_NESTED_CHORD)
+    state = site.producer().backend.get_state
+
+    with site.worker("--concurrency=1", "--without-mingle"):
+        wait_for("both chords' failures", lambda: state("outer") == "FAILURE" and ": 'inner'" in site.log(), why=site.log)
+
+    assert len(lines(site, "told")) == site.log().count(": 'inner'") == 1
+
+
 def test_group_at_the_end_of_a_member_keeps_the_size_of_the_header(site, redis_url):
     site.write(SHOP)
     site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1", key_prefix="shop:")

@@ -17,6 +17,7 @@ from celery.backends.base import Backend
 from celery.canvas import Signature, _chain
 from celery.exceptions import ChordError, TaskRevokedError
 from celery.result import AsyncResult, GroupResult, ResultSet, allow_join_result
+from celery.utils.functional import maybe_list
 
 from celery_platform._compat import extensions
 from celery_platform._core.outcomes import CHORD_INCOMPLETE
@@ -29,7 +30,7 @@ _SETTINGS = "_celery_platform_chord_settings"
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Make an application's chords end if a header task cannot be reached. Call this after the backends' own extensions."""
+    """Make an application's chords end if a header task cannot be reached."""
     vars(app)[_SETTINGS] = settings
     extensions.add("backend", _EndingBackend)
 
@@ -57,8 +58,14 @@ class _EndingBackend(extensions.Wrapper):
         self._end_steps(getattr(request, "chain", None) or [], states.REVOKED, TaskRevokedError(reason))
 
     def chord_error_from_stack(self, callback: Signature, exc: Any = None) -> Any:
+        steps = [callback, *(callback.options.get("chain") or ())]
+        # Celery copies a chord's errbacks to the chords in its header. Here the outer chord fails too, and calls them itself.
+        outer = [errback for _, place in self._header_tasks(steps) for errback in _errbacks(place["chord"])]
+        own = [errback for errback in _errbacks(callback) if errback not in outer]
+        if own != _errbacks(callback):
+            callback = callback.clone(link_error=own)
         failure = super().chord_error_from_stack(callback, exc)
-        self._end_steps([callback, *(callback.options.get("chain") or ())], states.FAILURE, exc)
+        self._end_steps(steps, states.FAILURE, exc)
         return failure
 
     def on_chord_part_return(self, request: Context, *args: Any, **options: Any) -> None:
@@ -67,11 +74,20 @@ class _EndingBackend(extensions.Wrapper):
             super().on_chord_part_return(request, *args, **options)
 
     def _end_steps(self, steps: list[Any], state: str, error: Exception) -> None:
+        for task_id, place in self._header_tasks(steps):
+            request = Context(id=task_id, group=place.get("group_id"), group_index=place.get("group_index"), chord=place["chord"])
+            super().mark_as_failure(task_id, error, request=request, state=state)
+
+    def _header_tasks(self, steps: list[Any]) -> Iterator[tuple[str, dict[str, Any]]]:
+        """Yield the ID and the options of each task of these steps for which a chord waits."""
         for step in steps:
             for task_id, place in _last_tasks(maybe_signature(step, app=self.app), {}):
                 if task_id and place.get("chord"):
-                    request = Context(id=task_id, group=place.get("group_id"), group_index=place.get("group_index"), chord=place["chord"])
-                    super().mark_as_failure(task_id, error, request=request, state=state)
+                    yield task_id, place
+
+
+def _errbacks(step: dict[str, Any]) -> list[Any]:
+    return list(maybe_list(step.get("options", {}).get("link_error")) or ())
 
 
 def _last_tasks(step: Signature, inherited: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:

@@ -21,8 +21,12 @@ VERSIONS = {"5.5": (["-r", str(REPOSITORY / "tests/requirements-celery-5.5.txt")
 SEES_STARTED = "It expects RETRY after PENDING, and can see STARTED in between. docs/reference/compatibility.md declares that state"
 RESETS_LATE = "It resets a flag after publishing, by which time the worker can have set it"
 SUBSCRIBES_LATE = "It expects a subscription before the result is awaited. docs/reference/compatibility.md declares the difference"
+CLEARS_STAMPS = "It lifts a revoke by clearing a private variable of its worker, and the stored revoke still applies"
+CREATES_QUEUE = "It publishes to an undeclared queue. docs/reference/compatibility.md declares the error"
 #: Tests that pass on plain Celery and may fail on the runtime, with the reason.
 EXPECTED = {
+    "test_chain::test_chain_of_chain_with_a_single_task": CREATES_QUEUE,
+    "test_tasks::test_revoked_by_headers_simple_canvas": CLEARS_STAMPS,
     "test_tasks::test_retry": SEES_STARTED,
     "test_tasks::test_retry_with_unpickleable_exception": SEES_STARTED,
     "test_task_replacement::test_replaced_task_nesting_level_0": RESETS_LATE,
