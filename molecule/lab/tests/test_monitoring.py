@@ -89,7 +89,6 @@ PLACEHOLDERS = {
     "shop": "orders",
     "<worker>": "critical",
     "<file>": "/etc/prometheus/celery-platform-rules/*.yml",
-    "<job>": "node",
     "<service>": "celery-orders-beat",
     "journalctl -fu": "journalctl -u",
     "purge -Q": "purge --force -Q",
