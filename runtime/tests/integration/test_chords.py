@@ -282,11 +282,11 @@ from celery import chord
 from celery_platform.worker import app
 part = app.tasks["part"]
 inner = chord([part.si(1), part.si(2).set(expires=-1)], part.si(3)).on_error(part.si("inner"))
-chord([part.si(4), inner], part.si(5).set(task_id="outer")).on_error(app.signature("told")).delay()
+chord([part.si(4).set(countdown=3600), inner], part.si(5).set(task_id="outer")).on_error(app.signature("told")).delay()
 """
 
 
-def test_failure_of_a_nested_chord_calls_each_errback_once(site, redis_url):
+def test_failure_of_a_nested_chord_calls_each_errback_once_and_at_once(site, redis_url):
     site.write(SHOP)
     site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1", key_prefix="shop:", log_arguments="true")
     site.run("python", "-c", SEND_NESTED_CHORD)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Set
 from typing import Any
 
 from celery import Celery, chord, group, maybe_signature, states
@@ -58,14 +58,8 @@ class _EndingBackend(extensions.Wrapper):
         self._end_steps(getattr(request, "chain", None) or [], states.REVOKED, TaskRevokedError(reason))
 
     def chord_error_from_stack(self, callback: Signature, exc: Any = None) -> Any:
-        steps = [callback, *(callback.options.get("chain") or ())]
-        # Celery copies a chord's errbacks to the chords in its header. Here the outer chord fails too, and calls them itself.
-        outer = [errback for _, place in self._header_tasks(steps) for errback in _errbacks(place["chord"])]
-        own = [errback for errback in _errbacks(callback) if errback not in outer]
-        if own != _errbacks(callback):
-            callback = callback.clone(link_error=own)
         failure = super().chord_error_from_stack(callback, exc)
-        self._end_steps(steps, states.FAILURE, exc)
+        self._end_steps(_with_later_steps(callback), states.FAILURE, exc, called=_errback_names(callback))
         return failure
 
     def on_chord_part_return(self, request: Context, *args: Any, **options: Any) -> None:
@@ -73,21 +67,31 @@ class _EndingBackend(extensions.Wrapper):
         if not getattr(request, "subtask_type", None):
             super().on_chord_part_return(request, *args, **options)
 
-    def _end_steps(self, steps: list[Any], state: str, error: Exception) -> None:
-        for task_id, place in self._header_tasks(steps):
-            request = Context(id=task_id, group=place.get("group_id"), group_index=place.get("group_index"), chord=place["chord"])
-            super().mark_as_failure(task_id, error, request=request, state=state)
+    def _end_steps(self, steps: list[Any], state: str, error: Exception, called: Set[str] = frozenset()) -> None:
+        for task_id, place in self._tasks_of(steps):
+            if not place.get("chord"):
+                continue
+            body = maybe_signature(place["chord"], app=self.app)
+            if called.isdisjoint(_errback_names(body)):
+                request = Context(id=task_id, group=place.get("group_id"), group_index=place.get("group_index"), chord=place["chord"])
+                super().mark_as_failure(task_id, error, request=request, state=state)
+                continue
+            # Celery has copied this chord's errbacks to the failed chord in its header. A count would make it call them again.
+            for body_id, _ in self._tasks_of(_with_later_steps(body)):
+                super().mark_as_failure(body_id, error)
+            self._end_steps(_with_later_steps(body), state, error, called)
 
-    def _header_tasks(self, steps: list[Any]) -> Iterator[tuple[str, dict[str, Any]]]:
-        """Yield the ID and the options of each task of these steps for which a chord waits."""
-        for step in steps:
-            for task_id, place in _last_tasks(maybe_signature(step, app=self.app), {}):
-                if task_id and place.get("chord"):
-                    yield task_id, place
+    def _tasks_of(self, steps: list[Any]) -> list[tuple[str, dict[str, Any]]]:
+        tasks = (task for step in steps for task in _last_tasks(maybe_signature(step, app=self.app), {}))
+        return [(task_id, place) for task_id, place in tasks if task_id]
 
 
-def _errbacks(step: dict[str, Any]) -> list[Any]:
-    return list(maybe_list(step.get("options", {}).get("link_error")) or ())
+def _with_later_steps(step: Signature) -> list[Any]:
+    return [step, *(step.options.get("chain") or ())]
+
+
+def _errback_names(step: Signature) -> set[str]:
+    return {errback["task"] for _, options in _last_tasks(step, {}) for errback in maybe_list(options.get("link_error")) or ()}
 
 
 def _last_tasks(step: Signature, inherited: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:
