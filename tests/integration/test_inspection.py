@@ -82,6 +82,7 @@ def inspect(work, files, packages=(), workers=(), **answers):
     found = installation.Installation(work, "Talks", str(REPOSITORY / "examples/orders"), False, "requirements.txt")
     write(found.directory, files)
     found.files = list(found.directory.rglob("*.py"))
+    found.source_files = [*map(Path, files)]
     found.answers, found.evidence = Answers(**answers), evidence.read(found.directory.rglob("*"), found.directory, given)
     venv.create(found.venv, symlinks=True)
     (next(found.venv.glob("lib/*/site-packages")) / "tests.pth").write_text(sysconfig.get_path("purelib"))
@@ -334,6 +335,15 @@ def test_database_and_redis_are_recognized_without_django(tmp_path, monkeypatch,
     assert {name: found.settings.get(name) for name in expected} == expected
     assert [command.split()[-1] for _, command in found.obstacles] == ["REDIS_URL"] + ([] if is_lab else ["DATABASE_URL", "LIMIT=VALUE"])
     assert preflight_problems(found, tmp_path / "site") == []
+
+
+def test_source_files_that_a_state_folder_hides_are_named(tmp_path):
+    files = {"uploads/avatars/default.png": "image", "uploads/.gitkeep": "", "uploads-old/logo.png": "image"}
+
+    found = inspect(tmp_path, DJANGO | files)
+
+    (entry,) = (text for text in found.unchecked if "state directory replaces" in text)
+    assert entry.endswith(": uploads/avatars/default.png.")
 
 
 def application(*lines):

@@ -90,6 +90,8 @@ class Installation:
     ignored_settings: str = ""
     #: The files and directories of the source that a release lacks.
     left_out: list[str] = field(default_factory=list)
+    #: The files that were copied from the source, relative to it.
+    source_files: list[Path] = field(default_factory=list)
     #: The name of the source's directory in the team's checkout.
     directory_name: str = ""
     #: The application's own Python files, and its console scripts with their modules.
@@ -449,6 +451,7 @@ def _copy(source: Path, name: str, work: Path, answers: Answers) -> tuple[Instal
     found.directory_name, found.left_out = top.name, left_out(top, packed)
     if top != source:
         found.left_out.insert(0, f"everything outside {top.name}/")
+    found.source_files = [file.relative_to(top) for file in packed]
     for file in packed:
         copied(file).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(file, copied(file), follow_symlinks=False)

@@ -47,6 +47,7 @@ def propose(proposal: Proposal, installation: Installation, loaded: Loaded, *, h
     unset = [name for name in read if name not in installation.answers.variables]
     asked = _redis(proposal, installation, loaded, unset, has_cache=has_cache)
     _directories(proposal, installation, loaded)
+    _hidden_files(proposal, installation)
     signing = [*loaded.variables_in(loaded.marked.secret_key), *(name for name in unset if re.fullmatch("((FLASK|APP)_)?SECRET_KEY", name))]
     for name in list(filter(SECRET_VARIABLE.fullmatch, signing))[:1]:
         proposal.put(SECRET, name, proposal.secret("secret_key"))
@@ -252,6 +253,18 @@ def _directories(proposal: Proposal, installation: Installation, loaded: Loaded)
         name = escaped(str((folder if is_data else file).relative_to(installation.directory)))
         if not any(map(Path(name).is_relative_to, proposal.settings.get("celery_app_state_folders", ()))):
             proposal.add("celery_app_state_folders" if is_data else "celery_app_state_files", name)
+
+
+def _hidden_files(proposal: Proposal, installation: Installation) -> None:
+    """Name the source's files that the proposed links into the state directory would replace, such as a default avatar."""
+    links = [*proposal.settings.get("celery_app_state_folders", ()), *proposal.settings.get("celery_app_state_files", ())]
+    # A file such as .gitkeep only makes Git keep its directory.
+    files = [file for file in installation.source_files if not file.name.startswith(".")]
+    if hidden := [str(file) for file in files if any(map(file.is_relative_to, links))]:
+        proposal.unchecked.append(
+            "Files: the state directory replaces these files of the source, so the hosts lack them. "
+            f"If tasks read them, copy them to {proposal.state}/app on each host: {listed(hidden)}."
+        )
 
 
 def _unset(installation: Installation, loaded: Loaded) -> list[str]:
