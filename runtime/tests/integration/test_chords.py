@@ -298,6 +298,16 @@ def test_failure_of_a_nested_chord_calls_each_errback_once_and_at_once(site, red
     assert len(lines(site, "told")) == site.log().count(": 'inner'") == 1
 
 
+def test_outer_chord_calls_its_errback_if_the_nested_chord_has_called_that_task_with_other_arguments(site, redis_url):
+    site.write(SHOP)
+    site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1", key_prefix="shop:", log_arguments="true")
+    source = SEND_NESTED_CHORD.partition("\nchord(")[0] + '\nchord([inner], part.si(5).on_error(part.si("outer"))).delay()'
+    site.run("python", "-c", source)
+
+    with site.worker("--concurrency=1", "--without-mingle"):
+        wait_for("both errbacks", lambda: ": 'inner'" in site.log() and ": 'outer'" in site.log(), seconds=15, why=site.log)
+
+
 def test_group_at_the_end_of_a_member_keeps_the_size_of_the_header(site, redis_url):
     site.write(SHOP)
     site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1", key_prefix="shop:")

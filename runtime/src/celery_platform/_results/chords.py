@@ -59,7 +59,7 @@ class _EndingBackend(extensions.Wrapper):
 
     def chord_error_from_stack(self, callback: Signature, exc: Any = None) -> Any:
         failure = super().chord_error_from_stack(callback, exc)
-        self._end_steps(_with_later_steps(callback), states.FAILURE, exc, called=_errback_names(callback))
+        self._end_steps(_with_later_steps(callback), states.FAILURE, exc, called=_errback_calls(callback))
         return failure
 
     def on_chord_part_return(self, request: Context, *args: Any, **options: Any) -> None:
@@ -72,7 +72,7 @@ class _EndingBackend(extensions.Wrapper):
             if not place.get("chord"):
                 continue
             body = maybe_signature(place["chord"], app=self.app)
-            if called.isdisjoint(_errback_names(body)):
+            if called.isdisjoint(_errback_calls(body)):
                 request = Context(id=task_id, group=place.get("group_id"), group_index=place.get("group_index"), chord=place["chord"])
                 super().mark_as_failure(task_id, error, request=request, state=state)
                 continue
@@ -90,8 +90,10 @@ def _with_later_steps(step: Signature) -> list[Any]:
     return [step, *(step.options.get("chain") or ())]
 
 
-def _errback_names(step: Signature) -> set[str]:
-    return {errback["task"] for _, options in _last_tasks(step, {}) for errback in maybe_list(options.get("link_error")) or ()}
+def _errback_calls(step: Signature) -> set[str]:
+    """Describe a step's errbacks without their options, which differ in Celery's copies."""
+    errbacks = (errback for _, options in _last_tasks(step, {}) for errback in maybe_list(options.get("link_error")) or ())
+    return {repr((errback["task"], list(errback.get("args") or ()), errback.get("kwargs") or {})) for errback in errbacks}
 
 
 def _last_tasks(step: Signature, inherited: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:
