@@ -343,8 +343,8 @@ def task_state(site):
     return json.loads(site.run("task", "some-task", "--json").stdout)["applications"]["shop"]["state"]
 
 
-@pytest.mark.parametrize(("first", "shown"), [("revoked", "unknown"), pytest.param("running", "running", marks=slow)])
-def test_revoked_id_is_searched_in_rabbitmq(site, first, shown):
+@pytest.mark.parametrize(("first", "shown"), [("revoked", "unknown"), ("dead", "unknown"), pytest.param("running", "running", marks=slow)])
+def test_id_that_may_be_used_again_is_searched_in_rabbitmq(site, first, shown):
     use_rabbitmq(site, first)
 
     assert task_state(site) == shown

@@ -17,8 +17,8 @@ MOST_ENTRIES = 100
 #: The length below which an ID, such as `*` or `42`, also occurs in the entries of other tasks.
 DISTINCTIVE_LENGTH = 8
 NOT_FOUND = ("unknown", "undetermined")
-#: The states that a search of RabbitMQ's queues can change. A revoked ID may belong to no task, or to a newer task that will run.
-UNSETTLED = ("undetermined", "revoked")
+#: The states that a search of RabbitMQ's queues can change. A revoked or failed ID may also belong to a newer task that will run.
+UNSETTLED = ("undetermined", "revoked", "dead")
 
 
 def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
@@ -38,7 +38,7 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
 
     journals = {host: result(host, "journal") for host in logs.hosts_of(fleet, options["application"])}
     results = {name: result(host, "state") for host, name in applications.items()}
-    # Reading RabbitMQ's queues is slow, and needless for a task that is running or has ended.
+    # Reading RabbitMQ's queues is slow, and needless for a task that is running or has succeeded.
     unsettled = [name for name, found in results.items() if (on_call.document(found) or {}).get("state") in UNSETTLED]
     listings, warnings = rabbitmq_listing.read(fleet, unsettled, id=options["id"])
     listed = [host for host, name in applications.items() if name in listings]
