@@ -80,3 +80,6 @@ def test_broadcast_from_a_web_server_runs_once_per_worker_and_can_be_replayed(si
         (site.folder / "fixed").touch()
         cli(site, "dead-letters", "replay", "--all", "--yes")
         wait_for("the replay", lambda: runs(site) == ["a@h", "a@h", "b@h", "b@h"], seconds=60, why=lambda: str(runs(site)))
+
+        send(site, "where.apply_async(queue=app.conf.task_queues[-1])", **login)
+        wait_for("the task for the queue object", lambda: runs(site) == ["a@h"] * 3 + ["b@h"] * 3, why=site.log)

@@ -105,7 +105,9 @@ def install(app: Celery, settings: Settings) -> None:
 
     def resolve_and_send(send: extensions.SendTask, /, *args: Any, **options: Any) -> Any:
         # Celery looks up a name in the declared queues before it calls a router.
-        name = options.get("queue")
+        queue = options.get("queue")
+        # A Broadcast object has a random name in each process.
+        name = getattr(queue, "alias", None) or queue
         if has_direct_queues and isinstance(name, str) and name.endswith(DIRECT_SUFFIX):
             options["queue"] = declared_queue(name, settings)
         elif settings.uses_rabbitmq and name and name in broadcasts():
