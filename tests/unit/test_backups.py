@@ -162,3 +162,11 @@ def test_failure_to_save_rabbitmq_is_not_blamed_on_redis():
 
     with pytest.raises(RefusedError, match="because RabbitMQ on host1 could not be saved"):
         combine({}, planned=planned, data={}, applications=[], redis_path="", redis={}, rabbitmq={"host1": {"failed": True}}, described={})
+
+
+def test_status_names_the_backup_of_replaced_hosts(tmp_path):
+    record = {"last": 0, "location": "", "deployed": 100}
+
+    health = backups.backup_health([record], str(tmp_path), 60, 110, files=[], former="backups/backup-old.age")
+
+    assert health == {"summary": "Last backup: none since the hosts were replaced. Before that: backup-old.age", "problems": []}

@@ -81,7 +81,7 @@ def _newest_usable(files: Sequence[str], recorded: int) -> tuple[str, dict[str, 
 
 
 def backup_health(
-    records: Sequence[Mapping[str, Any]], directory: str, max_age: int, now: float, files: Sequence[str] | None = None
+    records: Sequence[Mapping[str, Any]], directory: str, max_age: int, now: float, files: Sequence[str] | None = None, former: str = ""
 ) -> dict[str, Any]:
     """Return a `summary` line and the `problems` of the backups.
 
@@ -91,6 +91,7 @@ def backup_health(
         max_age: seconds after which a backup is overdue; 0 for never.
         now: the current time.
         files: the backups that count, newest first. By default, all in the directory.
+        former: the newest backup from before all hosts were replaced.
     """
     record = max(records, key=lambda one: one["last"])
     files = backup_files(directory) if files is None else files
@@ -104,6 +105,8 @@ def backup_health(
     last = local if taken_here or is_recorded_flawed else max(local, record["last"])
     name = f"{newest} " if last == local else ""
     summary = f"Last backup: {name}({duration(now - last)} old)" if last else "Last backup: none"
+    if former and not last:
+        summary += f" since the hosts were replaced. Before that: {os.path.basename(former)}"
     if last > local:
         summary += ", not in this controller's backup directory"
     # A new site has max_age for its first backup, even if the controller had older backups when the site was deployed.

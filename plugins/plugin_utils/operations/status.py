@@ -279,7 +279,8 @@ def _backups(fleet: Fleet, answers: Answers) -> dict[str, Any]:
     catalog = host.evaluate("lookup('celery_platform.stack._backups', folder, recorded=records)", folder=folder, records=records)
     files = catalog["own"] if catalog["persistent"] else []
     if found:
-        health |= backup_health(catalog["recorded"], folder, host.settings.number("redis_backup_max_age"), time.time(), files)
+        former = next((file for file in catalog["restorable"] if file not in catalog["own"]), "")
+        health |= backup_health(catalog["recorded"], folder, host.settings.number("redis_backup_max_age"), time.time(), files, former)
     return health | {"files": [*map(os.path.basename, files)]}
 
 

@@ -67,7 +67,7 @@ rules:
     allowed: >-
       a run that includes a host with the release.
       {{ 'Repeat the command with --limit ' ~ __site.limit_for_new_hosts if __celery_app.hosts | select('in', __site.excluded_hosts)
-      else 'Run `celery-stack deploy` without --keep-release first' }}
+      else 'Run `celery-stack deploy` without --keep-release first. It ships the commit that celery_app_source names now' }}
   - variable: "{{ inventory_hostname }}"
     that: not __celery_app.joins or __celery_app.fleet_releases | length < 2
     problem: >-
