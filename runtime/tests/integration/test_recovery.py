@@ -33,6 +33,7 @@ from celery_platform.worker import app
 for id in ("later", "revoked", "cancelled"):
     app.send_task("echo", (id,), task_id=id, countdown=100_000)
 app.send_task("works", task_id="soon", countdown=100_000, headers={"eta": "2020-01-01T00:00:00+00:00"})
+app.send_task("works", task_id="sooner", countdown=1000, headers={"eta": "2019-01-01T00:00:00+00:00"})
 app.send_task("works", task_id="waiting", priority=5)
 app.send_task("works", task_id="waiting", priority=5)
 app.control.revoke("revoked")
@@ -82,7 +83,7 @@ def test_backup_of_rabbitmq_is_restored_without_running_a_task(
     (queue,) = (row["name"] for row in json.loads(cli(site, "backlog", "totals", "--json").stdout)["queues"])
     site.run("python", "-c", SEND)
     tasks = list(rabbitmq_tasks.read(rabbit, vhost, [queue], []))
-    assert Counter(task.kind for task in tasks) == {"scheduled": 4, "queued": 2}
+    assert Counter(task.kind for task in tasks) == {"scheduled": 5, "queued": 2}
     (failure,) = letters(site)
     lines = cli(site, "recovery", "save").stdout.lstrip() + "".join(task.line for task in tasks)
 
@@ -92,20 +93,20 @@ def test_backup_of_rabbitmq_is_restored_without_running_a_task(
         site.secret(broker_password="")
         site.set(broker_url=f"{redis_url}/0")
     assert restore(site, lines, "--dry-run", replayed=[failure["id"]], only_dead_letters=True) == ({}, {"replayed": 1})
-    assert restore(site, lines, revoked=["cancelled"]) == ({"doubtful": 1, "scheduled": 1, "restored": 3}, {"revoked": 2})
+    assert restore(site, lines, revoked=["cancelled"]) == ({"doubtful": 1, "scheduled": 1, "restored": 4}, {"revoked": 2})
 
     assert letters(site, "--reason=failed") == [failure | {"may_have_run": True}]
-    assert [letter["id"].partition("~")[0] for letter in letters(site, "--reason=restored")] == ["soon", "waiting", "waiting"]
+    assert [letter["id"].partition("~")[0] for letter in letters(site, "--reason=restored")] == ["waiting", "waiting", "sooner", "soon"]
     waiting = [task.id for task in rabbitmq_tasks.read(rabbit, vhost, [queue], [], only_ids=True)]
     assert waiting == (["later"] if target == "rabbitmq" else [])
     assert restore(site, lines, revoked=["cancelled"], present=waiting)[0] == {}
-    assert json.loads(cli(site, "backlog", "totals", "--json").stdout)["dead_letters"] == 4
-    assert "Skipped 3 tasks from a backup" in cli(site, "dead-letters", "replay", "--all", "--yes").stdout
-    assert len(letters(site)) == 4
+    assert json.loads(cli(site, "backlog", "totals", "--json").stdout)["dead_letters"] == 5
+    assert "Skipped 4 tasks from a backup" in cli(site, "dead-letters", "replay", "--all", "--yes").stdout
+    assert len(letters(site)) == 5
     with site.worker():
         assert ran.read_text().split() == ["fails"]
         cli(site, "dead-letters", "replay", "--all", "--reason=restored", "--yes")
-        wait_for("the replayed tasks", lambda: ran.read_text().split() == ["fails", "works", "works", "works"])
+        wait_for("the replayed tasks", lambda: ran.read_text().split() == ["fails", *["works"] * 4])
     assert letters(site, "--reason=restored") == []
 
 

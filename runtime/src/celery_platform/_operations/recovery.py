@@ -118,6 +118,7 @@ class Restore:
             revokes.add(self._new_revokes)
 
     def _steps(self, lines: Iterable[str]) -> Iterator[Step]:
+        countdowns: list[Original] = []
         for line in map(json.loads, lines):
             if line["saved"] != rules.DEAD_LETTERS and self._situation.only_dead_letters:
                 continue
@@ -129,11 +130,26 @@ class Restore:
             except UNREADABLE_ERRORS:
                 self.skipped[UNREADABLE] += 1
                 continue
-            decision, write = self._letter_step(item) if isinstance(item, DeadLetter) else self._task_step(item, line["saved"])
+            decision = self._decide_letter(item) if isinstance(item, DeadLetter) else self._decide_task(item, line["saved"])
             if decision in rules.SKIPPED:
                 self.skipped[decision] += 1
+            elif isinstance(item, Original) and (line["saved"], decision) == (rules.SCHEDULED, rules.RESTORED):
+                countdowns.append(item)
             else:
-                yield decision, write
+                yield decision, self._writer(item, decision)
+        # A backup has the longest delays first, but a countdown joins the back of its queue when it is due.
+        for original in sorted(countdowns, key=lambda original: rules.due_time(original.headers)):
+            yield rules.RESTORED, self._writer(original, rules.RESTORED)
+
+    def _writer(self, item: DeadLetter | Original, decision: str) -> Callable[[], object]:
+        if isinstance(item, DeadLetter):
+            if decision == rules.DOUBTFUL:
+                item = replace(item, original=replace(item.original, headers=item.original.headers | {rules.DOUBTFUL_HEADER: True}))
+            return partial(self._store.add, item)
+        if decision != rules.RESTORED:
+            return partial(transfer.deliver, item, self._store)
+        self._last_failed += rules.ORDER_STEP
+        return partial(self._store.add, restored_letter(item, self._last_failed))
 
     def _learn_revoke(self, line: dict[str, Any]) -> None:
         # A backup of 0.10.0 has no times.
@@ -142,17 +158,14 @@ class Restore:
         self._revokes |= new
         self._new_revokes |= new
 
-    def _letter_step(self, letter: DeadLetter) -> Step:
+    def _decide_letter(self, letter: DeadLetter) -> str:
         id_ = task_id_of(letter.id)
         # A task that was replayed since may be waiting, or may have failed again with another key.
         is_present = self._pair(id_) or letter.key in self._letters
         saved = rules.Saved(rules.DEAD_LETTERS, (id_, letter.key), is_present=is_present, state=self._state(id_))
-        decision = rules.decide(saved, self._situation)
-        if decision == rules.DOUBTFUL:
-            letter = replace(letter, original=replace(letter.original, headers=letter.original.headers | {rules.DOUBTFUL_HEADER: True}))
-        return decision, partial(self._store.add, letter)
+        return rules.decide(saved, self._situation)
 
-    def _task_step(self, original: Original, kind: str) -> Step:
+    def _decide_task(self, original: Original, kind: str) -> str:
         saved = rules.Saved(
             kind,
             (original.id,),
@@ -164,11 +177,7 @@ class Restore:
             has_place=kind != rules.SET_ASIDE and original.queue in self._app.amqp.queues,
             state=self._state(original.id),
         )
-        decision = rules.decide(saved, self._situation)
-        if decision != rules.RESTORED:
-            return decision, partial(transfer.deliver, original, self._store)
-        self._last_failed += rules.ORDER_STEP
-        return decision, partial(self._store.add, restored_letter(original, self._last_failed))
+        return rules.decide(saved, self._situation)
 
     def _pair(self, id_: str) -> bool:
         """Return whether the broker has a message with this ID that stands for no other saved message."""
