@@ -67,6 +67,17 @@ def test_restore_warns_if_revokes_may_be_missing_from_the_history(runs, is_warne
     assert ("cannot know what was revoked" in report["text"]) == is_warned
 
 
+def test_failed_restore_does_not_say_that_the_backup_has_nothing_to_add():
+    loaded, restored = {"a": {"added": {}, "omitted": {}}}, {"a": {"msg": "the queue batch cannot be paused"}}
+    planned = plan() | {"rabbitmq": "a"}
+    facts = {"file": "backup", "others": [], "manifest": {"saved": {}}, "applications": [], "now": 0, "check": False}
+
+    report = restore.report({"application": None, "dead_letters": False}, planned=planned, loaded=loaded, restored=restored, **facts)
+
+    assert "nothing to add" not in report["text"]
+    assert "deploy --keep-release" in report["error"]
+
+
 def test_report_ends_with_the_commands_for_the_review():
     loaded = {"a": {"added": {"restored": 2, "doubtful": 1}, "omitted": {}}}
     facts = {"file": "backup", "others": [], "manifest": {"saved": {}}, "applications": [], "now": 0, "check": False}

@@ -240,6 +240,8 @@ def report(
     redis = loaded.get(planned["redis"], {})
     results = [(host, restored.get(host, {})) for host in planned["jobs"]] + ([(planned["redis"], redis)] if planned["redis"] else [])
     errors = [f"{host}: {result.get('msg', 'The restore did not finish.')}" for host, result in results if "added" not in result]
+    if errors and planned["rabbitmq"]:
+        errors.append(f"If RabbitMQ has lost its vhost or users, `{command('deploy --keep-release')}` creates them again.")
     if errors:
         errors.append("Fix the cause, and run the same command again. It adds only what is missing.")
     done = [result for _, result in results if "added" in result]
@@ -251,9 +253,9 @@ def report(
         lines.append("WARNING: This backup contains no tasks and no dead letters.")
         if earlier:
             lines += ["--file selects an earlier backup:", *earlier]
-    if done or not errors:
-        lines += _outcome_lines(done, check)
     added = _totals(done, "added")
+    if added.total() or not errors:
+        lines += _outcome_lines(done, check)
     if planned["without_history"] and added[rules.SCHEDULED]:
         lines.append(
             f"WARNING: No worker host of {', '.join(planned['without_history'])} has survived, so the restore cannot know "
