@@ -70,6 +70,7 @@ STEPS = {
     "scheduled run-now": Step("early", "1 due now", "redis"),
     "scheduled cancel": Step("cancelled", "1 cancelled"),
     "revoke": Step("revoked --json", '"changed": true'),
+    "recovery announce": Step("", ""),
     "periodic list": Step("", "census"),
     "periodic run": Step("census", f"Sent {TASK}"),
     "backlog waits": Step("--json", '"held": []'),
