@@ -1,7 +1,5 @@
 # Celery Platform. `make help` lists the targets. Each one calls the command celery-stack (docs/commands/README.md).
-SUPPORTED := sys.exit(not (3, 11) <= sys.version_info < (3, 16))
-# Debian's Python is optimised: Ansible takes a fifth less time with it than with a Python that pyenv has compiled.
-PYTHON ?= $(shell test -e /etc/debian_version && /usr/bin/python3 -c 'import ensurepip, sys; $(SUPPORTED)' 2>/dev/null && echo /usr/bin/python3 || echo python3)
+PYTHON ?= python3
 VENV   := .venv
 BIN    := $(VENV)/bin
 STACK  := $(BIN)/python scripts/celery_stack.py make
@@ -75,11 +73,12 @@ ifeq ($(origin PYTHON) $(wildcard $(BIN)/python),command line $(BIN)/python)
   endif
 endif
 
+IS_SUPPORTED := -c 'import sys; sys.exit(sys.version_info[:2] != (3, 15))'
 INSTALL := $(BIN)/python scripts/install_requirements.py
 $(VENV)/controller: requirements.txt
-	@test -x $(BIN)/python || { $(PYTHON) -c 'import sys; $(SUPPORTED)' || \
-	  { echo "Ansible needs Python 3.11 to 3.15, but found $$($(PYTHON) --version). Select another interpreter, for example with PYTHON=python3.12" >&2; exit 1; }; \
-	  $(PYTHON) -m venv $(VENV); }
+	@$(BIN)/python $(IS_SUPPORTED) 2>/dev/null || { $(PYTHON) $(IS_SUPPORTED) || \
+	  { echo "Celery Platform needs Python 3.15, but found $$($(PYTHON) --version). Select another interpreter, for example with PYTHON=python3.15" >&2; exit 1; }; \
+	  $(PYTHON) -m venv --clear $(VENV); }
 	@echo "Installing Ansible into $(VENV) …"
 	@started=$$(date +%s); $(INSTALL) requirements.txt && \
 	  printf '%-52s %10s s\n' 'Install Ansible on this machine' $$(($$(date +%s) - started))

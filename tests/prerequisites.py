@@ -34,6 +34,8 @@ PACKAGES = {
     "procps": ("pgrep", "ps"),
     "prometheus": ("prometheus", "promtool"),
     "prometheus-alertmanager": ("prometheus-alertmanager", "amtool"),
+    # The tests of host code need the Python that hosts have.
+    "python3-venv": ("/usr/lib/python3*/ensurepip/__init__.py",),
     "rabbitmq-server": ("/usr/lib/rabbitmq/bin/rabbitmq-server", "epmd"),
     "redis-server": ("redis-server", "redis-cli"),
     "sudo": ("sudo",),

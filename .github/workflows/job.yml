@@ -11,7 +11,7 @@ jobs:
   run:
     runs-on: ubuntu-24.04
     container:
-      image: debian:13
+      image: python:3.15-slim-trixie
       # The lab's hosts are containers with systemd, started by Podman as root. --init reaps the servers that tests kill.
       options: --privileged --init
       # Podman cannot store images on the container's own overlay file system.
@@ -20,7 +20,7 @@ jobs:
     env:
       LANG: C.UTF-8
     steps:
-      - run: apt-get update && apt-get install --yes git make python3-venv
+      - run: apt-get update && apt-get install --yes git make
       - uses: actions/checkout@v5
         with:
           # Some tests check out released commits.

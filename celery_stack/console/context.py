@@ -72,7 +72,8 @@ def here(**changes: Any) -> str:
     """Return the URL of this page with other parameters. None removes a parameter."""
     # Flask gives names such as _scheme a special meaning.
     given = {name: value for name, value in request.args.items() if name.isalpha() and name != "action"}
-    return current_app.url_for(request.endpoint or "", **(given | (request.view_args or {}) | changes))
+    parameters: dict[str, Any] = given | (request.view_args or {}) | changes
+    return current_app.url_for(request.endpoint or "", **parameters)
 
 
 def page(template: str, **values: Any) -> str:

@@ -1,13 +1,11 @@
-"""Both ends of the ranges of supported Pythons. uv finds the interpreters on PATH, or downloads them."""
+"""The Pythons of the controller and of hosts. uv finds the interpreters on PATH, or downloads them."""
 
 import json
-import re
 import subprocess
 import sys
 import tomllib
 
 import pytest
-from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
 
 from support import REPOSITORY
@@ -15,8 +13,7 @@ from support.collection import BIN, Project
 from support.controller import Controller
 from support.preflight import MAIN, VAULT
 
-RANGE = SpecifierSet(tomllib.loads((REPOSITORY / "pyproject.toml").read_text())["project"]["requires-python"])
-SUPPORTED = list(RANGE.filter(f"3.{minor}" for minor in range(30)))
+CONTROLLER = (REPOSITORY / ".python-version").read_text().strip()
 
 
 def python(version, folder):
@@ -24,24 +21,32 @@ def python(version, folder):
     return str(folder / "python/bin/python")
 
 
-def test_make_and_the_pins_cover_the_range_of_the_package():
-    makefile = (REPOSITORY / "Makefile").read_text()
-    ((oldest, too_new),) = re.findall(r"\(3, (\d+)\) <= sys.version_info < \(3, (\d+)\)", makefile)
-    pins = [Requirement(line) for line in re.findall("(?m)^ansible.*", (REPOSITORY / "requirements.txt").read_text())]
+def test_package_requires_the_python_of_the_checkout():
+    required = SpecifierSet(tomllib.loads((REPOSITORY / "pyproject.toml").read_text())["project"]["requires-python"])
 
-    assert [f"3.{minor}" for minor in range(int(oldest), int(too_new))] == SUPPORTED
-    assert f"Python {SUPPORTED[0]} to {SUPPORTED[-1]}" in makefile
-    for version in SUPPORTED:
-        assert [pin.name for pin in pins if pin.marker.evaluate({"python_version": version})] == ["ansible", "ansible-core"]
+    assert list(required.filter(f"3.{minor}" for minor in range(30))) == [CONTROLLER]
+
+
+@pytest.mark.needs("python3-venv")
+def test_make_refuses_an_older_python_and_replaces_its_environment(tmp_path):
+    clone = Controller(tmp_path / "clone").folder
+    project = Project(tmp_path)
+    subprocess.run(["/usr/bin/python3", "-m", "venv", "--without-pip", clone / ".venv"], check=True)
+
+    status, output = project.attempt("make", "-C", clone, ".venv/controller", "PYTHON=/usr/bin/python3")
+    assert status == 2
+    assert f"needs Python {CONTROLLER}, but found" in output
+
+    project.run("make", "-C", clone, ".venv/controller", f"PYTHON={sys.executable}")
+    assert f"python version = {CONTROLLER}." in project.run(clone / ".venv/bin/ansible", "--version")
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("version", [SUPPORTED[0], SUPPORTED[-1]])
-def test_controller_installs_and_passes_the_preflight(tmp_path, version):
+def test_controller_installs_and_passes_the_preflight(tmp_path):
     clone = Controller(tmp_path / "clone").folder
     project = Project(tmp_path, clone / ".venv/bin")
 
-    project.run("make", "-C", clone, "secrets", f"PYTHON={python(version, tmp_path)}")
+    project.run("make", "-C", clone, "secrets", f"PYTHON={sys.executable}")
     project.run("celery-stack", "init", "--host", "127.0.0.1")
 
     preflight = ["ansible-playbook", "-i", "inventory", clone / "playbooks/preflight.yml", "-e", '{"check_settings_without_hosts": true}']
@@ -51,7 +56,7 @@ def test_controller_installs_and_passes_the_preflight(tmp_path, version):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("version", "refused"),
-    [("3.8", True), ("3.9", True), ("3.10", True), ("3.11", False), ("3.14", False), ("3.15", sys.version_info < (3, 14))],
+    [("3.8", True), ("3.9", True), ("3.10", True), ("3.11", False), ("3.14", False), ("3.15", False)],
 )
 def test_preflight_checks_the_python_of_a_host(tmp_path, version, refused):
     project = Project(tmp_path)

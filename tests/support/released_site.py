@@ -16,7 +16,6 @@ from typing import Any
 
 import pytest
 import yaml
-from packaging.requirements import Requirement
 
 from support import REPOSITORY
 from support.controller import Controller
@@ -34,12 +33,6 @@ def run(*command: Any, cwd: Path = REPOSITORY, stdin: str = "") -> str:
     done = subprocess.run(command, cwd=cwd, env=environment, input=stdin, text=True, capture_output=True, timeout=TIMEOUT)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
-
-
-def pins(commit: str) -> set[str]:
-    """Return the controller's requirements at a commit, for this Python."""
-    found = map(Requirement, re.findall(r"(?m)^\w[^#\n]+", run("git", "show", f"{commit}:requirements.txt")))
-    return {f"{pin.name}{pin.specifier}" for pin in found if not pin.marker or pin.marker.evaluate()}
 
 
 def borrow_environment(clone: Path) -> None:
@@ -73,8 +66,6 @@ class ReleasedSite:
         self.inventory = self.clone / "inventories" / ENVIRONMENT
         self.groups = groups
         self.hosts = sorted(set().union(*groups.values()))
-        # Installing Ansible takes longer than most playbook runs. The clone's Makefile does it only if a pinned version differs.
-        self._borrows_ansible = pins(release) <= pins(self.head)
         self.check_out(release)
         self.offers_backup = (self.clone / "playbooks/operations/backup.yml").exists()
         variables = variables | {"celery_app_source": str(self._create_application(folder / "application"))}
@@ -99,10 +90,10 @@ class ReleasedSite:
         (self.inventory / "hosts.yml").write_text(yaml.safe_dump({"all": {"children": children}}))
 
     def check_out(self, commit: str) -> None:
-        """Move the clone to a commit."""
+        """Move the clone to a commit, and install its Ansible. Releases before 0.11.0 get Debian's Python, for which they were written."""
         run("git", "checkout", "--quiet", commit, cwd=self.clone)
-        if self._borrows_ansible:
-            borrow_environment(self.clone)
+        python = sys.executable if (self.clone / ".python-version").exists() else "/usr/bin/python3"
+        run("make", ".venv/controller", f"PYTHON={python}", cwd=self.clone)
 
     def set_lab(self, state: str) -> None:
         """Start or remove the hosts with the current lab role. The released roles cannot boot a host under AppArmor."""

@@ -1,6 +1,5 @@
 """Modules keep the secrets inside their dictionary arguments out of the host's journal."""
 
-import pytest
 from ansible.module_utils import basic
 from ansible.module_utils.testing import patch_module_args
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.unlogged_module import UnloggedModule
@@ -23,13 +22,10 @@ def test_modules_with_nested_secrets_are_unlogged():
     assert {name for name, (kind, _) in definitions.items() if kind is UnloggedModule} == sensitive
 
 
-@pytest.mark.parametrize("password", ["a@hidden", "a\\hidden", "a'\"hidden"])
-@pytest.mark.parametrize(("kind", "leaks"), [(basic.AnsibleModule, True), (UnloggedModule, False)])
-def test_only_the_unlogged_module_hides_special_passwords(monkeypatch, password, kind, leaks):
+def test_unlogged_module_logs_no_arguments(monkeypatch):
     journal = []
-    monkeypatch.setattr(basic, "has_journal", False)
-    monkeypatch.setattr(basic.syslog, "syslog", lambda _, message: journal.append(message))
-    with patch_module_args({"server": {"address": "127.0.0.1", "port": 1, "service": "redis", "user": "redis", "passwords": [password]}}):
-        kind({"server": SERVER}).log("Done")
+    monkeypatch.setattr(basic.AnsibleModule, "log", lambda _, message, log_args=None: journal.append((message, log_args)))
+    with patch_module_args({"server": {"address": "127.0.0.1", "port": 1, "service": "redis", "user": "redis", "passwords": ["a@hidden"]}}):
+        UnloggedModule({"server": SERVER}).log("Done")
 
-    assert ("hidden" in journal[0], journal[1:]) == (leaks, ["Done"])
+    assert journal == [("Invoked", None), ("Done", None)]

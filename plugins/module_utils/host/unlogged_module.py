@@ -8,8 +8,8 @@ from ansible.module_utils.basic import AnsibleModule
 class UnloggedModule(AnsibleModule):
     """For modules with a secret inside a dictionary argument.
 
-    Ansible formats such an argument before it masks `no_log` values, and so misses passwords with `@`, backslashes or quotes. `no_log` on
-    the whole argument would also mask addresses and ports in results, and the task overrides the constructor's `no_log`.
+    ansible-core 2.19 formats such an argument before it masks `no_log` values, and so misses passwords with `@`, backslashes or quotes.
+    `no_log` on the whole argument would also mask addresses and ports in results, and the task overrides the constructor's `no_log`.
     """
 
     def log(self, msg: str, log_args: dict[str, str] | None = None) -> None:

@@ -90,15 +90,14 @@ def report(
             problems.append("The connection was lost during the restart of Sentinel.")
         elif first.get("sentinel") == "pending" and "sentinel" not in second:
             problems.append("Sentinel keeps its old certificate, because another Sentinel has a problem.")
-        problems = list(dict.fromkeys(filter(None, problems)))
-        for problem in problems:
+        for problem in dict.fromkeys(filter(None, problems)):
             hosts_by_problem.setdefault(problem, []).append(host)
         done = []
         if renewal.get("files") and host in loads:
             done.append(f"{'would renew and load' if check else 'renewed'} the certificates, valid until {renewal['until']}")
         if units := [unit.removesuffix(".service") for result in (first, second) for unit in result.get("loaded", ())]:
             done.append(f"{'would load' if check else 'loaded'} the certificates into {', '.join(units)}")
-        if not done and not problems and "days_left" in first:
+        if not done and not any(problems) and "days_left" in first:
             done.append(f"the certificates are loaded, and valid for {first['days_left']} more days")
         lines += [f"{host}: {text}" for text in done]
     lines += [f"PROBLEM on {', '.join(hosts)}: {problem}" for problem, hosts in hosts_by_problem.items()]
