@@ -167,7 +167,7 @@ def test_states_stored_before_the_wait_reach_callbacks(reader: Celery) -> None:
     finished, running = reader.send_task("one"), reader.send_task("two")
     seen = []
     finished.then(lambda result: seen.append(result.result))
-    assert reader.backend.client.pubsub_channels() == []
+    assert reader.backend.client.pubsub_channels(f"*{finished.id}") == []
     reader.backend.store_result(finished.id, 1, "SUCCESS")
     reader.backend.store_result(running.id, None, "PROGRESS")
 

@@ -114,7 +114,7 @@ class RabbitStore(DocumentStore):
     def add_document(self, document: str, queue: Queue, expiration: float, headers: dict[str, Any] | None = None) -> None:
         """Publish a document that expires after some seconds, in parts if necessary."""
         address: dict[str, Any] = {"exchange": queue.exchange, "routing_key": queue.routing_key, "declare": [queue]}
-        publish: Callable[..., None] = partial(self.publish, **address | {"expiration": expiration})
+        publish: Callable[..., None] = partial(self.publish, **address, expiration=expiration)
         try:
             publish(document, content_type="application/json", content_encoding="utf-8", headers=headers)
         except Exception as error:

@@ -110,10 +110,11 @@ def open_deployment(*, moves: bool = False, imports: bool = True) -> Iterator[tu
     if store is None:
         raise click.ClickException("This command requires a Redis or RabbitMQ broker.")
     connection = app.connection_for_write()
+    errors: tuple[type[Exception], ...] = (*BROKER_ERRORS, *connection.connection_errors, *connection.channel_errors)
     try:
         with writes.at_most_once(), no_wait():
             yield app, store
-    except (*BROKER_ERRORS, *connection.connection_errors, *connection.channel_errors) as error:
+    except errors as error:
         is_unknown = isinstance(error, OutcomeUnknown)
         lines = [f"The outcome is unknown. {error}" if is_unknown else f"{type(error).__name__}: {error}", *getattr(error, "__notes__", ())]
         if settings.uses_rabbitmq and isinstance(error, OSError | OperationalError) and not isinstance(error, PlatformError):

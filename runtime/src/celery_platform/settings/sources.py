@@ -33,7 +33,7 @@ def load_settings() -> Settings:
     secrets = _credentials()
     if problems := _problems(os.environ, secrets, check_files=True):
         raise BadSettings("\n".join(problems))
-    values = _values(os.environ) | secrets
+    values: dict[str, Any] = _values(os.environ) | secrets
     return _with_fitting_defaults(Settings(**values, given=frozenset(values), _own_servers=read_own_servers(os.environ)))
 
 
@@ -85,7 +85,8 @@ def _problems(
             messages += map(describe_invalid, errors[before:])
     # Only valid values are checked for conflicts. Placeholders replace required settings that are missing or invalid.
     valid = {name: value for name, value in values.items() if name not in invalid}
-    settings = _with_fitting_defaults(Settings(**({"application": "-", "broker_url": "memory://"} | valid), given=frozenset(valid)))
+    placeholders: dict[str, Any] = {"application": "-", "broker_url": "memory://"}
+    settings = _with_fitting_defaults(Settings(**placeholders | valid, given=frozenset(valid)))
     return messages + [conflict.text for conflict in settings.conflicts() if conflict.inputs.isdisjoint(invalid)]
 
 
