@@ -85,8 +85,8 @@ def _problems(
             messages += map(describe_invalid, errors[before:])
     # Only valid values are checked for conflicts. Placeholders replace required settings that are missing or invalid.
     valid = {name: value for name, value in values.items() if name not in invalid}
-    placeholders: dict[str, Any] = {"application": "-", "broker_url": "memory://"}
-    settings = _with_fitting_defaults(Settings(**placeholders | valid, given=frozenset(valid)))
+    complete: dict[str, Any] = {"application": "-", "broker_url": "memory://"} | valid
+    settings = _with_fitting_defaults(Settings(**complete, given=frozenset(valid)))
     return messages + [conflict.text for conflict in settings.conflicts() if conflict.inputs.isdisjoint(invalid)]
 
 
