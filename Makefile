@@ -6,7 +6,7 @@ STACK  := $(BIN)/python scripts/celery_stack.py make
 export ANSIBLE_CONFIG := $(CURDIR)/ansible.cfg
 
 # The command reads the options from its environment. Make would expand a $ in their values, which are used as typed.
-OPTIONS := ABANDON APP DO ENV FAULT FILE FORMAT FROM HOST INVENTORY KEEP_RELEASE MERGE NEXT ORIGIN PAUSE QUEUE REASON SECRETS SOURCE SURE TO
+OPTIONS := ABANDON APP DO ENV FAULT FILE FORMAT FROM HOST INVENTORY KEEP_RELEASE NEXT ORIGIN PAUSE QUEUE REASON SECRETS SOURCE SURE TO
 export CELERY_STACK_MAKE_ORIGIN_OF_ENV       := $(origin ENV)
 export CELERY_STACK_MAKE_ORIGIN_OF_INVENTORY := $(origin INVENTORY)
 $(foreach name,$(OPTIONS),$(eval export CELERY_STACK_MAKE_$(name) := $$(value $(name))))

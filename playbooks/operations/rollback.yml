@@ -154,12 +154,6 @@
         note: by a rollback to a release that this host lacks. Run deploy --keep-release before undrain
       when: inventory_hostname in __rollback_plan.drain | default([]) and __rollback_kept is not skipped and not __rollback_kept.drained
 
-    - name: Restore the held tasks for an older runtime
-      ansible.builtin.import_role:
-        name: celery_platform.stack.celery_app
-        tasks_from: requeue_held.yml
-      when: __rollback is not skipped and not __rollback_missed
-
     - name: Configure the next rollback to go further back
       celery_platform.stack.celery_releases:
         <<: *releases

@@ -36,7 +36,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_nam
 NOT_DEPLOYED = re.compile(
     r"celery_app_(source|requirements|lock_\w+|exclude|include|python|python_\w+|install|image|uv|vendor|build_\w+|keep_releases"
     r"|deploy_\w+|rollback_commands)|(lab|image|compose|site|migrate|redis_backup|redis_restore)_\w+|pki_(ca_directory|next_ca|replace)"
-    r"|rabbitmq_(upgrade|earlier_clients|managed_consumer_timeout)|celery_worker_overlap|redis_allow_lockout"
+    r"|rabbitmq_(upgrade|managed_consumer_timeout)|celery_worker_overlap|redis_allow_lockout"
 )
 
 

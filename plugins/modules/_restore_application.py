@@ -28,12 +28,14 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.backups import application
-from ..module_utils.releases.application_script import ScriptError
+from ..module_utils.releases.application_script import ScriptError, runtime_is_before
 from ..module_utils.releases.deployed_revision import current_revisions
+from ..module_utils.upgrades import runtime_versions
 
 
-def work(params: dict[str, Any], check: bool) -> dict[str, Any]:
+def work(module: AnsibleModule) -> dict[str, Any]:
     """Return the module's result. Raises ScriptError or OSError."""
+    params, check = module.params, module.check_mode
     name = params["application"]
     if not (revision := current_revisions().get(name)):
         raise ScriptError("it is not deployed on this host")
@@ -41,10 +43,14 @@ def work(params: dict[str, Any], check: bool) -> dict[str, Any]:
     if not check:
         for queue, details in params["pauses"].items():
             application.pause(name, queue, details)
+    result["is_outdated"] = runtime_is_before(module, name, "current", runtime_versions.RESTORES)
+    if params["request"] and result["is_outdated"]:
+        raise ScriptError("an earlier version built its release. Deploy the application first")
     if params["request"]:
         result |= application.restore_tasks(name, params["path"], params["request"], check)
-    result["is_outdated"] = not application.announce_revokes(name, check)
     if not check:
+        if not result["is_outdated"]:
+            application.announce_revokes(name)
         application.continue_schedule(name, params["runs"])
     return result
 
@@ -61,9 +67,7 @@ def main() -> None:
     module = AnsibleModule(arguments, supports_check_mode=True)
     name = module.params["application"]
     try:
-        result = work(module.params, module.check_mode)
-    except application.OldRelease:
-        module.fail_json(msg=f"Cannot restore the tasks of {name}, because an earlier version built its release. Deploy the application.")
+        result = work(module)
     except (OSError, ScriptError) as error:
         module.fail_json(msg=f"Cannot restore the tasks of {name}: {error}")
     module.exit_json(changed=bool(result["added"] or module.params["pauses"]), **result)

@@ -6,7 +6,7 @@ from __future__ import annotations
 DOCUMENTATION = r"""
 module: _save_application
 short_description: Describe an application for a backup, and save its dead letters if they are in RabbitMQ (internal)
-description: Runs in the application's active release, which can be of any version. It is skipped in check mode.
+description: Runs in the application's active release. It is skipped in check mode.
 options:
   application: {description: The name of the application., type: str, required: true}
   beat: {description: Whether the application has a beat., type: bool, required: true}
@@ -30,11 +30,12 @@ from ansible.module_utils.basic import AnsibleModule
 from ..module_utils.backups import application
 from ..module_utils.backups.archive import LETTERS_SUFFIX
 from ..module_utils.formats.recovery_rules import DEAD_LETTERS
-from ..module_utils.releases.application_script import ScriptError
+from ..module_utils.releases.application_script import ScriptError, runtime_is_before
 from ..module_utils.releases.deployed_revision import current_revisions
+from ..module_utils.upgrades import runtime_versions
 
 
-def work(name: str, beat: bool, dest: str, recipients: list[str]) -> dict[str, Any]:
+def work(module: AnsibleModule, name: str, beat: bool, dest: str, recipients: list[str]) -> dict[str, Any]:
     """Return the module's result. Raises OSError or ValueError if the revision cannot be read."""
     result: dict[str, Any] = {"described": {}, "parts": {}, "saved": {}, "omitted": [], "problems": []}
     if not (revision := current_revisions().get(name)):
@@ -51,10 +52,12 @@ def work(name: str, beat: bool, dest: str, recipients: list[str]) -> dict[str, A
         try:
             result["saved"] = {name: {DEAD_LETTERS: application.save_letters(name, path, recipients)}}
             result["parts"] = {name + LETTERS_SUFFIX: path}
-        except application.OldRelease:
-            result["omitted"].append(f"the dead letters of {name}, because an earlier version built its release. Deploy the application")
         except (OSError, ScriptError) as error:
-            result["problems"].append(f"the dead letters of {name}: {error}")
+            if runtime_is_before(module, name, "current", runtime_versions.SAVES):
+                reason = "an earlier version built its release. Deploy the application"
+                result["omitted"].append(f"the dead letters of {name}, because {reason}")
+            else:
+                result["problems"].append(f"the dead letters of {name}: {error}")
     return result
 
 
@@ -69,7 +72,7 @@ def main() -> None:
     module = AnsibleModule(arguments)
     params = module.params
     try:
-        result = work(params["application"], params["beat"], params["dest"], params["recipients"])
+        result = work(module, params["application"], params["beat"], params["dest"], params["recipients"])
     except (OSError, ValueError) as error:
         module.fail_json(msg=f"Cannot read the revision of {params['application']}: {error}")
     module.exit_json(changed=bool(result["parts"]), **result)

@@ -66,8 +66,9 @@ def run(module: AnsibleModule, command: list[str], stdin: str, moved: list[str])
     moved += re.findall(r"(?m)^(?:[\w.-]+|results \w+): \d+$", out)
     if code:
         reason = "\n".join(printable(line, 300, replacement="") for line in errors.strip().splitlines()[-ERROR_LINES:])
-        fix = "Deploy this version of Celery Platform" if "No such option" in reason else "Correct the cause"
-        module.fail_json(msg=f"{reason}\nNo task was lost. {fix}, then run the migration again.", changed=bool(moved), moved=moved)
+        module.fail_json(
+            msg=f"{reason}\nNo task was lost. Correct the cause, then run the migration again.", changed=bool(moved), moved=moved
+        )
 
 
 def main() -> None:

@@ -20,10 +20,8 @@ options:
   node: {description: The name of a node of the cluster on this host., type: str, required: true}
   definitions:
     description:
-      - The definitions, in the format of rabbitmqctl export_definitions, with up to two additional keys.
+      - The definitions, in the format of rabbitmqctl export_definitions, with one additional key.
       - C(temporary) is a regular expression for the names of objects that applications declare themselves.
-      - C(earlier) contains permissions, exchanges and bindings that clients of earlier releases need. They are kept in vhosts that have one
-        of these exchanges, and are reported in C(earlier).
     type: dict
     required: true
   custom:
@@ -67,11 +65,6 @@ stranded:
   returned: success
   type: list
   elements: str
-earlier:
-  description: The vhosts that keep the definitions for clients of earlier releases.
-  returned: success
-  type: list
-  elements: str
 """
 
 from ansible.module_utils.basic import AnsibleModule
@@ -81,7 +74,7 @@ from ..module_utils.rabbitmq.definitions.applying import converge
 from ..module_utils.rabbitmq.definitions.cluster import Cluster
 from ..module_utils.rabbitmq.definitions.difference import Request
 
-RESULTS = ("changes", "conflicts", "clashes", "invalid", "left", "stranded", "earlier")
+RESULTS = ("changes", "conflicts", "clashes", "invalid", "left", "stranded")
 
 
 def main() -> None:

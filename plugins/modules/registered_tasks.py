@@ -22,14 +22,14 @@ tasks:
 
 from ansible.module_utils.basic import AnsibleModule
 
-from ..module_utils.releases.application_script import ScriptError, query_release
+from ..module_utils.releases.application_script import ScriptError, describe
 
 
 def main() -> None:
     """Run the module."""
     module = AnsibleModule({"application": {"type": "str", "required": True}}, supports_check_mode=True)
     try:
-        names = query_release(module, module.params["application"], "current", "code")["tasks"]
+        names = describe(module, module.params["application"], "current", "code")["tasks"]
     except ScriptError:
         module.exit_json(changed=False, tasks=None)
     module.exit_json(changed=False, tasks=[name for name in names if not name.startswith("celery.")])

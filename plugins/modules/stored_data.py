@@ -13,7 +13,7 @@ options:
   surveys:
     description:
       - The surveys to make, as the filters C(storage_plans) and C(unread_surveys) return them.
-      - C(broker) is C(redis) or C(rabbitmq). C(local), formerly C(managed), selects this host's server; otherwise the deployed credentials
+      - C(broker) is C(redis) or C(rabbitmq). C(local) selects this host's server; otherwise the deployed credentials
         of C(application) are used.
       - C(data) is C(tasks), C(results), or C(everything) to find the tasks of all applications except those in C(ignore);
         C(results) adds their results.
@@ -37,7 +37,7 @@ RETURN = r"""
 answers:
   description: >-
     For each survey, its C(id) and either an C(error) or C(rows). A row has the C(count) of items with the same C(application),
-    C(database), C(kind), C(queue), C(task), C(encodings), C(codec), C(content_type) and C(priority). C(examined) is false if their
+    C(database), C(kind), C(queue), C(task), C(encodings), C(codec) and C(content_type). C(examined) is false if their
     content was not read. A Redis replica gives no answer.
   returned: always
   type: list
@@ -54,7 +54,7 @@ from ..module_utils.rabbitmq import survey as rabbitmq_survey
 from ..module_utils.rabbitmq.cli import Rabbit, RabbitError
 from ..module_utils.redis.client import SERVER, Client, RedisError, connect
 from ..module_utils.redis.survey import TIMEOUT, RedisSurvey, connect_as_application
-from ..module_utils.releases.application_script import ScriptError, query_release
+from ..module_utils.releases.application_script import ScriptError, describe
 from ..module_utils.releases.deployed_revision import APPLICATIONS, current_revisions
 from ..module_utils.storage.stored_items import Tally
 
@@ -113,7 +113,7 @@ def survey_rabbitmq(module: AnsibleModule, survey: Survey, tally: Tally) -> bool
         rabbitmq_survey.count(rabbit, tally, survey.get("database"), survey.get("queues", []), module.params["mark"], survey.get("most"))
         return True
     names = rabbitmq_survey.all_queues([*survey["queues"], OUTCOMES])
-    for name, count in query_release(module, survey["application"], "current", "counts", *names).items():
+    for name, count in describe(module, survey["application"], "current", "counts", *names).items():
         tally.add(survey["application"], survey["database"], rabbitmq_survey.unread_item(name), count)
     return True
 
@@ -121,7 +121,6 @@ def survey_rabbitmq(module: AnsibleModule, survey: Survey, tally: Tally) -> bool
 def answer(module: AnsibleModule, survey: Survey) -> dict[str, Any] | None:
     """Return the answer to a survey; None on a Redis replica."""
     tally = Tally()
-    survey = {"local": survey.get("managed"), **survey}
     try:
         answered = (survey_redis if survey["broker"] == "redis" else survey_rabbitmq)(module, survey, tally)
     except FAILURES as error:

@@ -169,7 +169,8 @@ def _findings(plan: Facts, answers: Sequence[Facts], backups: Facts) -> Iterator
             found.append(f"the {change.data} cannot be counted ({answer['error']})")
         rows = answer.get("rows", [])
         affected = [row for row in rows if change.affects(row)]
-        found += filter(None, [change.effect, counted_items(affected)])
+        if affected:
+            found.append(counted_items(affected))
         if unknown := counted_items(row for row in rows if change.affects(row) is None):
             found.append(f"possibly {unknown} that cannot be inspected")
     for (description, remedy), found in evidence.items():

@@ -63,19 +63,6 @@ def test_warning_lines_become_ansible_warnings(tmp_path, code):
     assert error.endswith("UserWarning: old\nlast line") if code else not error
 
 
-def test_release_without_the_broker_options_is_checked_without_them(tmp_path):
-    commands = []
-
-    def run(command):
-        commands.append(command[2:])
-        return (2, "", "Error: No such option '--broker'.") if "--broker" in command else (1, "", "ImportError")
-
-    (warning,), error = check(tmp_path, ["--broker", "--consumer-timeout=1800", "--include=chores", "--scheduler="], run)
-    assert commands[1:] == [["check", "--scheduler="]]
-    assert "too old to check the broker" in warning
-    assert error.endswith("ImportError")
-
-
 @pytest.mark.slow
 @pytest.mark.needs("root")
 def test_warning_is_shown_once_by_the_progress_callback_and_changes_nothing(tmp_path):

@@ -683,27 +683,22 @@ def test_connections_are_limited(define: Define, control: Control, channel: Call
 
 
 @only_in_test_all
-def test_clients_of_earlier_releases_are_served_until_the_operator_ends_it(
-    define: Define, control: Control, declare: Callable[[str, list[str]], None], channel: Callable[..., Any]
-) -> None:
-    """They send to exchanges that are called like the queues, as the runtime does where it declares them."""
+def test_exchanges_of_the_first_release_are_removed_and_its_tasks_are_kept(define, control, declare, channel, rabbitmq_node):
+    """Version 0.1.0 sent to exchanges with the names of the queues, as the runtime does where it declares them."""
     declare("earlier", ["default"])
     control("set_policy", "--vhost=earlier", "celery-platform", "^default$", '{"delivery-limit": 100}')
     applications = {"earlier": ["default"]}
-    assert define(USERS, applications)["earlier"] == ["earlier"]
-    with closing(channel("web", "earlier")) as web, closing(channel("root", "earlier")) as root:
-        sent(web, "default", "default")
-        sent(web, "celery_delayed_27", delayed(1, "default"))
+    with Connection(f"{rabbitmq_node[0]}/earlier", password="guest") as connection:
+        sent(connection.default_channel, "default", "default")
+        sent(connection.default_channel, "celery_delayed_27", delayed(5, "default"))
+
+    assert "remove exchange earlier/default" in define(USERS, applications)["changes"]
+
+    with closing(channel("root", "earlier")) as root:
         for _ in range(2):
             wait_for("a task", lambda: Queue("default")(root).get(no_ack=True))
         assert Queue("default")(root).get(no_ack=True) is None
-        assert define(USERS, applications)["changes"] == []
-
-        assert define(USERS, applications, "-e", '{"rabbitmq_earlier_clients": false}')["earlier"] == []
-        with pytest.raises(AccessRefused):
-            sent(web, "default", "default")
-    again = define(USERS, applications)
-    assert (again["changes"], again["earlier"]) == ([], [])
+    assert define(USERS, applications)["changes"] == []
 
 
 EVERYTHING = dict.fromkeys(("configure_priv", "write_priv", "read_priv"), ".*")

@@ -307,19 +307,3 @@ def test_failed_deploys_and_rollbacks_on_two_hosts(tmp_path):
     assert code == 0, shown
     assert "neither rollback nor deploy commands were run" in shown
     assert site.state() == ("bb", [])
-
-
-@pytest.mark.slow
-def test_rollback_on_rabbitmq_requeues_held_tasks_once(tmp_path):
-    site = Site(tmp_path)
-    site.variables["celery_app_broker_url"] = "amqp://shop@127.0.0.1/shop"
-    for name in "ab":
-        site.deploy(name)
-    refusal = f'[ "$6" != requeue ] || {{ printf %s "$5" >> {tmp_path}/probe; echo refused >&2; exit 1; }}\nshift 2'
-    (tmp_path / "bin/celery-exec").write_text(CELERY_EXEC.replace("shift 2", refusal))
-    probe = (REPOSITORY / "plugins/module_utils/upgrades/release_probe.py").read_text()
-    for runs, arguments in enumerate(([], ["-e", "rollback_to=a"]), 1):
-        code, shown = site.operate("rollback", *arguments)
-        assert (code, site.state()[0]) == (0, "aa"), shown
-        assert "could not be requeued" in shown
-        assert (tmp_path / "probe").read_text() == probe * runs

@@ -10,7 +10,7 @@ import pytest
 import redis
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.systemd_units import UnitError
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases import comparison
-from ansible_collections.celery_platform.stack.plugins.module_utils.releases.application_script import ScriptError, query_release
+from ansible_collections.celery_platform.stack.plugins.module_utils.releases.application_script import describe
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases.deployed_revision import Revision
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases.host_revisions import HostRevisions
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases.revision_check import RevisionCheck
@@ -18,9 +18,6 @@ from ansible_collections.celery_platform.stack.plugins.modules import stored_dat
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import stored_data as filters
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.syntax.escape import environment_file
 
-from celery_platform._brokers.pauses.model import Pause
-from celery_platform._brokers.pauses.redis_store import RedisPauses
-from celery_platform.settings import load_settings
 from support.brokers import lasting_redis
 from support.released_runtime import released_runtime
 from support.sites import Site, free_port
@@ -54,31 +51,22 @@ class Releases:
         self.current, self.next = self.sites.values()
         self.warnings = []
 
-    def roll_back_runtime(self):
-        self.next.environment["PYTHONPATH"] = f"{self.next.folder}:{released_runtime(self.top)}"
-
     def send(self, **options):
         self.current.run("python", "-c", f"import celery_platform.worker, shop; shop.mail.apply_async(**{options!r})")
 
-    def pause(self, queue):
-        with pytest.MonkeyPatch.context() as patch:
-            for name, value in self.current.environment.items():
-                patch.setenv(name, value)
-            RedisPauses(load_settings()).add(queue, Pause(1))
-
     def _run_command(self, command, environ_update, **_):
-        run = self.sites[environ_update["CELERY_REVISION"]].run(*command[command.index("python") :], check=False)
+        arguments = command[command.index("celery-platform") + 1 :]
+        run = self.sites[environ_update["CELERY_REVISION"]].run("python", "-m", "celery_platform.cli", *arguments, check=False)
         return run.returncode, run.stdout, run.stderr
 
-    def use_runtime(self, commit):
-        source = released_runtime(self.top, commit)
-        self.current.environment["PYTHONPATH"] = f"{self.current.folder}:{source}"
-        return source
+    def use_runtime(self, revision, commit):
+        site = self.sites[revision]
+        site.environment["PYTHONPATH"] = f"{site.folder}:{released_runtime(self.top, commit)}"
 
     def query(self, *arguments):
-        return query_release(SimpleNamespace(run_command=self._run_command), "shop", "current", *arguments)
+        return describe(SimpleNamespace(run_command=self._run_command), "shop", "current", *arguments)
 
-    def check(self, *options):
+    def check(self, *options, **params):
         """Run a deploy's check, and return its description of the revisions."""
 
         def run(command, **arguments):
@@ -87,7 +75,7 @@ class Releases:
             done = self.next.run(*command[2:], check=False)
             return done.returncode, done.stdout, done.stderr
 
-        params = {"path": str(self.top), "application": "shop", "contents": [], "state": "checked", "compare": True}
+        params |= {"path": str(self.top), "application": "shop", "contents": [], "state": "checked", "compare": True}
         params["check_command"] = ["python", "-m", "celery_platform.cli", "check", *options]
         module = SimpleNamespace(params=params, run_command=run, warn=self.warnings.append)
         systemd = systemd_in(self.top)[0]
@@ -96,7 +84,7 @@ class Releases:
         return check.descriptions
 
     def findings(self):
-        module = SimpleNamespace(params={"path": str(self.top)}, run_command=self._run_command)
+        module = SimpleNamespace(params={"path": str(self.top)}, run_command=self._run_command, warn=self.warnings.append)
         before, after = comparison.compare(module, "shop", Revision(str(self.current.folder)))
         hostvars = {"app": {"celery_app_name": "shop", "found": {"applications": {"shop": before}, "wanted": {"shop": after}}}}
         plans = filters.storage_plans(hostvars, {"celery_worker": ["app"]}, ["app"], "found")
@@ -121,62 +109,36 @@ def test_removed_serializer_is_refused_while_its_tasks_wait(releases):
     assert "does not accept the content types application/x-yaml. Affected: 1 queued task." in text
 
 
-@only_in_test_all
-def test_rollback_to_older_runtime_is_refused_for_tasks_in_other_priority_lists(releases):
-    for site in releases.sites.values():
-        site.write(APPLICATION.format(settings={"broker_transport_options": {"priority_steps": list(range(10))}}))
-    releases.send(priority=3)
-    releases.send(priority=4)
+@pytest.mark.parametrize("commit", ["ce70bec", "601b4d3"])
+def test_release_without_a_description_is_upgraded_with_a_warning(releases, commit):
+    releases.current.run("python", "-c", "from celery_platform.worker import app; app.send_task('shop.unknown')")
+    releases.use_runtime("current", commit)
     assert releases.findings() == []
-    releases.roll_back_runtime()
-    (text,) = releases.findings()
-    assert "ignores `priority_steps`" in text
-    assert "Affected: 1 queued task." in text
+    assert "too old to list its tasks" in releases.warnings[0]
 
 
-@pytest.mark.parametrize("loads", [pytest.param(True, marks=only_in_test_all), False], ids=["working", "broken"])
-def test_rollback_to_older_runtime_is_refused_while_a_queue_is_paused(releases, loads):
-    if not loads:
-        releases.current.write("raise RuntimeError")
-    releases.roll_back_runtime()
-    assert releases.findings() == []
-    releases.pause("batch")
-    (text,) = releases.findings()
-    assert "Affected: the pause of the queue batch." in text
+@pytest.mark.parametrize("commit", ["ce70bec", "5d0b758"])
+@pytest.mark.parametrize("run", [{"rollback": "back"}, {"keep_release": True}], ids=["rollback", "keep-release"])
+def test_switch_to_an_unsupported_runtime_is_refused(releases, commit, run):
+    releases.use_runtime("next", commit)
+    with pytest.raises(UnitError, match=r"before 0\.9\.0.*were not changed\. Deploy its commit again"):
+        releases.check(**run)
 
 
-@only_in_test_all
-def test_pause_does_not_stop_a_deploy(releases):
-    releases.pause("batch")
-    assert releases.findings() == []
+def test_image_with_an_unsupported_runtime_is_refused(releases):
+    releases.use_runtime("next", "5d0b758")
+    (releases.next.folder / "image").write_text("shop:1")
+    with pytest.raises(UnitError, match="Build a new image"):
+        releases.check()
 
 
-@only_in_test_all
-def test_unreadable_pauses_do_not_pass(releases):
-    releases.roll_back_runtime()
-    releases.current.set(broker_url=f"redis://127.0.0.1:{free_port()}/0")
-    (text,) = releases.findings()
-    assert "the pauses cannot be read" in text
+def test_rollback_to_the_oldest_supported_runtime_passes_its_check(releases):
+    releases.use_runtime("next", "409627a")
+    assert "shop.mail" in releases.check("--broker", rollback="back")["wanted"]["shop"]["code"]["tasks"]
 
 
-@pytest.mark.parametrize(("commit", "pauses"), [("ce70bec", False), ("601b4d3", True), (None, True)])
-@only_in_test_all
-def test_runtime_versions_are_described(releases, commit, pauses):
-    releases.pause("batch")
-    if commit:
-        releases.use_runtime(commit)
-    code = releases.query("code")
-    assert "shop.mail" in code["tasks"]
-    assert "application/json" in code["content_types"]
-    assert (code["pauses"], len(code["priorities"]), code["backend"]) == (pauses, 10 if pauses else 4, "")
-    assert releases.query("pauses") == (["batch"] if pauses else [])
-
-
-@pytest.mark.parametrize("commit", ["601b4d3", None])
-def test_workers_are_described_with_the_applications_own_settings(releases, commit):
+def test_workers_are_described_with_the_applications_own_settings(releases):
     releases.current.write(APPLICATION.format(settings={"worker_concurrency": 5, "task_time_limit": 1200}))
-    if commit:
-        releases.use_runtime(commit)
     expected = {"concurrency": 5, "pool": "prefork", "time_limit": 1200, "broker_error": "", "tasks": {}}
     assert releases.query("workers") == expected
 
@@ -186,41 +148,23 @@ def test_unreachable_broker_is_described(releases):
     assert "refused" in releases.query("workers", "celery@default.app")["broker_error"]
 
 
-def test_first_runtime_has_no_pauses(releases):
-    # Describing its code would need pydantic, which is no longer a dependency.
-    releases.pause("batch")
-    releases.use_runtime("33998d3")
-    assert releases.query("pauses") == []
-
-
-@pytest.mark.parametrize("commit", ["601b4d3", "HEAD"])
-def test_import_error_does_not_count_as_no_pauses(releases, commit):
-    (releases.use_runtime(commit) / "celery_platform/_operations/pausing.py").unlink()
-    with pytest.raises(ScriptError, match="pausing"):
-        releases.query("pauses")
-
-
 def test_failed_queue_discovery_does_not_count_as_empty(releases):
     with redis.Redis(port=releases.port) as client:
         client.execute_command("ACL", "SETUSER", "default", "-scan", ">secret")
     server = {"address": "127.0.0.1", "port": releases.port, "user": getpass.getuser(), "passwords": ["secret"], "tls": {}}
-    survey = {"id": 1, "broker": "redis", "managed": True, "data": "tasks", "application": "shop", "database": "0", "queues": []}
+    survey = {"id": 1, "broker": "redis", "local": True, "data": "tasks", "application": "shop", "database": "0", "queues": []}
     assert "NOPERM" in stored_data.answer(SimpleNamespace(params={"redis": server}), survey)["error"]
 
 
-@pytest.mark.parametrize(("commit", "loads"), [(None, 1), pytest.param("0952e461", 2, marks=only_in_test_all)])
-def test_check_describes_both_revisions_and_loads_each_once_unless_its_runtime_is_older(releases, tmp_path, commit, loads):
+def test_check_describes_both_revisions_and_loads_each_once(releases, tmp_path):
     for name, site in releases.sites.items():
         site.write(APPLICATION.format(settings={}).replace("mail", name) + f"print({name!r}, file=open('{tmp_path}/loads', 'a'))")
-    if commit:
-        releases.next.environment["PYTHONPATH"] = f"{releases.next.folder}:{released_runtime(tmp_path, commit)}"
 
     found = releases.check("--broker")
 
-    assert sorted((tmp_path / "loads").read_text().split()) == ["current", *["next"] * loads]
+    assert sorted((tmp_path / "loads").read_text().split()) == ["current", "next"]
     assert found["applications"]["shop"]["code"] == releases.query("code")
     assert [name for name in found["wanted"]["shop"]["code"]["tasks"] if name.startswith("shop.")] == ["shop.next"]
-    assert not any("too old" in warning for warning in releases.warnings)
 
 
 def test_revision_that_answered_its_check_is_not_loaded_by_the_next_deploy(releases):

@@ -105,7 +105,6 @@ def test_on_call_target_passes_only_its_own_options(checkout, target, options):
     ("target", "given", "name"),
     [
         ("deploy", "KEEP_RELEASE", "site_keep_release"),
-        ("restore", "MERGE", "redis_restore_merge"),
         ("rotate", "PAUSE", "rotate_pause"),
         ("backlog", "SURE", "backlog_sure"),
         ("discard", "SURE", "discard_sure"),

@@ -76,7 +76,7 @@ def test_registry_has_the_drills_faults():
         ("history", {}, {"count": 50, "format": "table"}),
         ("history", {"history_count": "7", "history_format": ""}, {"count": 7, "format": "table"}),
         ("rollback", {"site_abandon_data": "a, 012", "rollback_to": 7}, {"abandon": ["a", "012"], "to": "7"}),
-        ("restore", {"redis_restore_merge": "Yes", "restore_dead_letters": False}, {"merge": True, "dead_letters": False}),
+        ("restore", {"restore_dead_letters": "Yes"}, {"dead_letters": True}),
         ("periodic", {"periodic_do": "run 'a b'"}, {"do": {"name": "run", "flags": {}, "arguments": ["a b"]}}),
     ],
 )

@@ -15,7 +15,7 @@ LANE = lane_name("old", "shop.mail")
 
 
 def document(*queues):
-    found = definitions([Vhost("shop", queues)], [{"name": "shop"}], Limits(1, 1, 1, 1, 1, 1), earlier_clients=False)
+    found = definitions([Vhost("shop", queues)], [{"name": "shop"}], Limits(1, 1, 1, 1, 1, 1))
     password = {"password_hash": hashed("secret", b"salt"), "hashing_algorithm": HASHING}
     return found | {"users": [user | password for user in found["users"]]}
 

@@ -1,4 +1,4 @@
-"""The part of a backup and of a restore that runs in an application's release, which can be of any version."""
+"""The part of a backup and of a restore that runs in an application's release."""
 
 from __future__ import annotations
 
@@ -22,10 +22,6 @@ from .encryption import encrypted
 LAST_RUNS = "beat-last-runs.json"
 
 
-class OldRelease(ScriptError):
-    """The release's runtime package lacks a command."""
-
-
 def _output(application: str, *command: str, stdin: IO[bytes] | int = subprocess.DEVNULL, check: bool = True) -> Iterator[str]:
     """Yield the lines that a command prints in the application's environment. Raises ScriptError if it fails."""
     words = ["celery-exec", "--application", application, *command]
@@ -37,7 +33,7 @@ def _output(application: str, *command: str, stdin: IO[bytes] | int = subprocess
         if process.wait() and check:
             errors.seek(0)
             last = printable((errors.read().strip().splitlines() or [f"exit status {process.returncode}"])[-1], 300)
-            raise OldRelease(last) if "No such command" in last else ScriptError(last)
+            raise ScriptError(last)
 
 
 def _document(application: str, *arguments: str) -> Any:
@@ -87,17 +83,9 @@ def restore_tasks(application: str, path: str, request: Mapping[str, Any], dry_r
     return dict(answer["celery-platform"])
 
 
-def announce_revokes(application: str, dry_run: bool) -> bool:
-    """Make the workers read the restored revokes. Raises ScriptError.
-
-    Return False if the release lacks that command, and so does not know dead letters with the reason `restored` either.
-    """
-    options = ["--help"] if dry_run else []
-    try:
-        list(_output(application, "celery-platform", "recovery", "announce", *options))
-    except OldRelease:
-        return False
-    return True
+def announce_revokes(application: str) -> None:
+    """Make the workers read the restored revokes. Raises ScriptError."""
+    list(_output(application, "celery-platform", "recovery", "announce"))
 
 
 def pause(application: str, queue: str, details: Mapping[str, Any]) -> None:

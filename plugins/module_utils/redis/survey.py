@@ -116,7 +116,7 @@ class RedisSurvey:
     def _list_page(self, unread: Item, key: str | bytes, offset: int) -> Iterator[Item]:
         for page in paging.list_pages(self._client, key, offset, offset + PAGE):
             for payload in page.values():
-                yield items.redis_task(unread.kind, unread.queue, payload)._replace(priority=unread.priority)
+                yield items.redis_task(unread.kind, unread.queue, payload)
 
     def _count_list(self, application: str, unread: Item, key: str | bytes, most: int | None) -> None:
         self._count(application, unread, self._client("LLEN", key), most, partial(self._list_page, unread, key))
@@ -157,7 +157,7 @@ class RedisSurvey:
         for queue in (*sorted(queues), layout.OUTCOMES):
             self._count_timed(application, Item(items.SCHEDULED, queue), most)
             for priority in layout.PRIORITIES:
-                self._count_list(application, Item(items.QUEUED, queue, priority=priority), prefix + layout.list_key(queue, priority), most)
+                self._count_list(application, Item(items.QUEUED, queue), prefix + layout.list_key(queue, priority), most)
             self._count_timed(application, Item(items.QUEUED, queue), most)
         for queue, _, group_key in self._set_aside_groups(application):
             self._count_list(application, Item(items.SET_ASIDE, queue), group_key, most)

@@ -12,19 +12,20 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 
 from ..host.systemd_units import Systemd, replace_file
+from ..upgrades import runtime_versions
 from . import signatures
-from .application_script import ScriptError, query_release
+from .application_script import ScriptError, describe, runtime_is_before
 from .deployed_revision import Revision, current_revisions
 from .revisions import contents_of, identity
 
 FAILURE = "Cannot describe the revisions on this host. The running services were not changed. Cause: {}"
 
-#: Checks the next revision. Returns its answer to the query `code`, or None if the release is too old to include that in a check.
+#: Checks the next revision. Returns the answer of `describe code` if the check has printed it, and None otherwise.
 Check = Callable[[], Any]
 
 
 def descriptions_file(systemd: Systemd, name: str) -> str:
-    """Return the file with the answers to the query `code` in an application's last comparison, by revision."""
+    """Return the file with the answers of `describe code` in an application's last comparison, by revision."""
     return systemd.runtime_path(f"celery-{name}.code.json")
 
 
@@ -68,19 +69,19 @@ def compare(
         return before, after
     ids = [identity(str(one.directory), list(contents_of(str(one.directory), ["*"]))) for one in (current, wanted)]
     with ThreadPoolExecutor() as pool:
-        current_code = pool.submit(lambda: _described(record, ids[0]) or query_release(module, name, "current", "code"))
-        after["code"] = check() or query_release(module, name, "next", "code")
-    # A broken release must stay replaceable. Without its description, every waiting task is checked against the next release.
-    with suppress(ScriptError):
+        current_code = pool.submit(lambda: _described(record, ids[0]) or describe(module, name, "current", "code"))
+        after["code"] = check() or describe(module, name, "next", "code")
+    try:
         before["code"] = current_code.result()
+    except ScriptError:
+        # A broken release must stay replaceable. Without its description, every waiting task is checked against the next release.
+        # That check would stop a healthy release's upgrade for any long backlog.
+        if runtime_is_before(module, name, "current", runtime_versions.DESCRIBES):
+            module.warn(f"{name}: The running release is too old to list its tasks. Those that the next one lacks become dead letters.")
+            before["code"] = after["code"]
     if warning := signatures.warning(name, before.get("code", {}), after["code"]):
         module.warn(warning)
     if record:
         with suppress(OSError):
             replace_file(record, json.dumps({ids[0]: before.get("code"), ids[1]: after["code"]}), 0o600)
-    if not after["code"]["pauses"]:
-        try:
-            before["pauses"] = {"queues": query_release(module, name, "current", "pauses")}
-        except ScriptError as error:
-            before["pauses"] = {"error": str(error)}
     return before, after

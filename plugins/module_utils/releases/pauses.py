@@ -1,4 +1,4 @@
-"""Stores the pauses of queues in a new or emptied broker, with commands that every release has."""
+"""Store the pauses of queues in a new or emptied broker."""
 
 from __future__ import annotations
 

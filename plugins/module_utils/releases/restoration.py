@@ -63,9 +63,7 @@ class Restoration:
                 self._switch.withdraw()
         finally:
             history.save()
-        problem = self._clean_up()
-        if problem:
-            self._module.warn(problem.strip())
+        self._switch.remove_unused_revisions()
         return True
 
     def roll_back_services(self, facts: Switch, error: UnitError, release: str, fallback: str, history: History) -> Decision:
@@ -98,7 +96,8 @@ class Restoration:
             if decision.blames_release:
                 history.set_outcome(release, FAILED_START)
             history.save()
-        message += self._clean_up()
+        # The failed revision would keep its release from being pruned.
+        self._switch.remove_unused_revisions()
         if decision.blames_release:
             raise ReleaseRejected(message, release) from error
         raise UnitError(message) from error
@@ -130,7 +129,8 @@ class Restoration:
             raise ReleaseKept(error.report_return(restored, note) + self._return_to(failed, history, fallback)) from error
         history.set_outcome(release, BROKE_TASKS if decision.blames_release else "")
         history.save()
-        raise ReleaseRejected(error.report_rollback(restored, note) + self._clean_up(), release, decision.blames_release) from error
+        self._switch.remove_unused_revisions()
+        raise ReleaseRejected(error.report_rollback(restored, note), release, decision.blames_release) from error
 
     def _is_new_fault(self, error: ServicesFailed) -> bool:
         """Return whether a service has failed that was healthy before the switch."""
@@ -153,13 +153,4 @@ class Restoration:
         except ServicesFailed as error:
             return "\n" + switch_messages.return_failed(error)
         self._switch.complete(history, fallback)
-        return ""
-
-    def _clean_up(self) -> str:
-        """Complete a rollback. Return a line about any tasks that may be delayed."""
-        # The failed revision would keep its release from being pruned.
-        self._switch.remove_unused_revisions()
-        problem = self._services.requeue_held()
-        if problem:
-            return f"\n{problem}"
         return ""

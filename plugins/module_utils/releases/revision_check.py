@@ -11,9 +11,9 @@ from ansible.module_utils.basic import AnsibleModule
 from ..host import safe_paths
 from ..host.load_errors import load_advice
 from ..host.systemd_units import Systemd, UnitError
-from ..upgrades import release_commands
+from ..upgrades import runtime_versions
 from . import comparison, deploy_commands, timers
-from .application_script import ANSWER, ScriptError, answer_in
+from .application_script import ANSWER, ScriptError, answer_in, runtime_is_before
 from .host_revisions import HostRevisions, is_drained
 from .release_history import FAILED_CHECK
 from .revisions import RELEASE
@@ -25,7 +25,7 @@ WRITABLE = (
     "Declare the paths that the application writes to. Use celery_app_state_folders and celery_app_state_files for paths in its source "
     "tree, and celery_app_writable_paths for other directories."
 )
-#: Where an application's source says which Python it was written for. Workers cannot run on a version before 3.11.
+#: The files in which an application names its Python version. Workers cannot run on a version before 3.11.
 PYTHONS = {".python-version": r"^(3\.1[1-9])", "Dockerfile": r"^FROM \S*\bpython:(3\.1[1-9])"}
 #: Seconds that a check may take.
 CHECK_TIME = 300
@@ -34,7 +34,7 @@ WARNING = "Warning: "
 
 
 def other_python(release: str) -> list[str]:
-    """Return a line for each file of an application's source that names another Python than the one its release runs on."""
+    """Return a line for each file of an application's source that names another Python version than its release uses."""
     if not safe_paths.has_no_links(release, "venv/pyvenv.cfg"):
         return []
     used = "".join(matches_of(os.path.join(release, "venv", "pyvenv.cfg"), r"^version = (3\.\d+)")[:1])
@@ -48,7 +48,7 @@ def other_python(release: str) -> list[str]:
 
 
 def matches_of(path: str, pattern: str) -> list[str]:
-    """Return what a pattern finds in the lines of a file; nothing if there is no such file."""
+    """Return a pattern's matches in the lines of a file; [] if the file does not exist."""
     if not os.path.isfile(path):
         return []
     with open(path, encoding="utf-8", errors="replace") as file:
@@ -96,14 +96,15 @@ class RevisionCheck:
         """Run the check of the wanted revision, and pass on its warnings.
 
         Raises:
-            UnitError: if it fails, with the end of what it printed.
+            UnitError: if it fails, with the end of its output, or if the release's runtime package is too old.
         """
         command = self._module.params["check_command"]
         if not command or not self._revisions.new_revision():
             return
         timers.check_schedules(self._module, self._revisions.next)
-        # In place of celery-exec, whose reload leaves no record, so that the next role would reload again.
+        # celery-exec could reload systemd too, but it leaves no record, so the next role would reload again.
         self._systemd.reload_if_changed()
+        self._check_runtime()
         if not self._module.params.get("compare"):
             self._run_check(command)
             return
@@ -115,16 +116,21 @@ class RevisionCheck:
         except ScriptError as error:
             raise UnitError(comparison.FAILURE.format(error)) from error
 
-    def _run_check(self, command: list[str], *optional: str) -> Any:
-        """Run the check, without the `optional` options if the release lacks them. Return the answer that it prints, if any."""
-        code, out, error = self._module.run_command(["timeout", str(CHECK_TIME), *command, *optional])
-        if optional and release_commands.lacks_option(code, error):
-            return self._run_check(command)
-        older = release_commands.oldest_check(command)
-        if release_commands.lacks_option(code, error) and older != command:
-            if "--broker" in command:
-                self._module.warn(f"{self._application}: This release is too old to check the broker. Deploy a new release to check it.")
-            code, out, error = self._module.run_command(["timeout", str(CHECK_TIME), *older])
+    def _check_runtime(self) -> None:
+        """Raise UnitError if the release has an unsupported runtime package. Only a release that this run did not build can have one."""
+        params = self._module.params
+        is_image = os.path.exists(os.path.join(self._revisions.next, RELEASE, "image"))
+        if not (params.get("rollback") or params.get("keep_release") or is_image):
+            return
+        if runtime_is_before(self._module, self._application, "next", runtime_versions.OLDEST):
+            fix = "Deploy its commit again, which builds a new release."
+            if is_image:
+                fix = "Build a new image from its commit, and deploy that image."
+            raise UnitError(f"{runtime_versions.TOO_OLD} The running services were not changed. {fix}")
+
+    def _run_check(self, command: list[str], *options: str) -> Any:
+        """Run the check, and return the answer that it prints, if any."""
+        code, out, error = self._module.run_command(["timeout", str(CHECK_TIME), *command, *options])
         # Without the host's name, so that Ansible shows a warning once for all hosts.
         for line in error.splitlines():
             if line.startswith(WARNING):

@@ -1,4 +1,4 @@
-"""Run `celery-platform round-trip` after a switch, in a release of any version, and read its result."""
+"""Run `celery-platform round-trip` after a switch, and read its result."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
-from ..upgrades import release_commands
 from .application_script import ANSWER, answer_in
 from .revision_check import CHECK_LINES, CHECK_TIME, WARNING
 
@@ -44,13 +43,9 @@ def without(options: tuple[str, ...], command: Sequence[str]) -> list[str]:
 
 
 def run_round_trip(module: AnsibleModule, command: list[str]) -> RoundTrip:
-    """Run the command, and repeat it while the broker is unreachable or the release lacks an option."""
+    """Run the command, and repeat it while the broker is unreachable."""
     code, out, error = _run(module, command)
-    for options in release_commands.NEWER_ROUND_TRIP_OPTIONS:
-        if release_commands.lacks_option(code, error) and without(options, command) != command:
-            command = without(options, command)
-            code, out, error = _run(module, command)
-    answer = release_commands.round_trip_answer(answer_in(out).get("celery-platform"), error)
+    answer = answer_in(out).get("celery-platform", {"silent": [], "broken": []})
     lines = [line for line in f"{out}\n{error}".splitlines() if line and not line.startswith(ANSWER)]
     warnings = [line.removeprefix(WARNING) for line in error.splitlines() if line.startswith(WARNING)]
     return RoundTrip(code, "\n".join(lines[-CHECK_LINES:]), warnings, answer["silent"], answer["broken"], answer.get("evidence", {}))

@@ -13,14 +13,13 @@ from ansible.module_utils.basic import AnsibleModule
 
 from ..host.systemd_units import Systemd
 from . import overlap_units
-from .application_script import ScriptError, query_release
-from .deployed_revision import Revision
+from .application_script import ScriptError, describe
 from .overlap_units import copies_of, original_of
 from .revisions import linked_units, remove_unit, settings_digest, shared_digest, unit_text, units_of
 from .service_errors import ServicesFailed, explain
 from .service_state import Service, SwitchRecord, read_services, service_text
 
-#: Seconds between two looks at the units.
+#: Seconds between two reads of the units' states.
 POLL_INTERVAL = 0.5
 #: Seconds after which a stopping worker counts as busy. An idle worker exits sooner.
 BUSY_AFTER = 5
@@ -38,7 +37,7 @@ LISTED_TASKS = 5
 
 @dataclass
 class Facts:
-    """A release's answer to the query `workers`. The defaults stand for a release that does not load."""
+    """A release's answer to `describe workers`. The defaults stand for a release that does not answer."""
 
     loads: bool = False
     concurrency: int = 1
@@ -77,19 +76,10 @@ class Services:
         """Ask the current revision for its defaults, the state of the broker, and the tasks that these nodes are running."""
         self._systemd.queries.forget()
         try:
-            answer = query_release(self._module, self._application, "current", "workers", *nodes, timeout=QUERY_TIMEOUT)
+            answer = describe(self._module, self._application, "current", "workers", *nodes, timeout=QUERY_TIMEOUT)
         except ScriptError:
             return Facts()
         return Facts(True, **answer | {"broker_error": service_text(answer["broker_error"])})
-
-    def requeue_held(self) -> str:
-        """Return the tasks that limits hold in RabbitMQ to their queues, if the current runtime cannot read them. Return any problem."""
-        try:
-            if Revision(self._current).settings().get("broker_url", "").startswith("amqp"):
-                query_release(self._module, self._application, "current", "requeue")
-        except (ScriptError, OSError, ValueError) as error:
-            return f"Tasks that a limit holds may be delayed (docs/how-to/limits.md), because they could not be requeued: {error}"
-        return ""
 
     def prepare(self, new_revision: bool, ask: bool = True) -> None:
         """Record the running processes and protect their stop timeouts. Call this before `current` changes."""

@@ -34,7 +34,7 @@ class Place(NamedTuple):
     broker: str
     database: str
     servers: frozenset[str]
-    #: Whether the servers are those of the inventory. This released name is false for a managed broker, which a provider operates.
+    #: Whether the servers are those of the inventory. False for a provider's broker, although the manual calls that one managed.
     managed: bool
 
     def __str__(self) -> str:
@@ -72,8 +72,6 @@ class Profile:
     def __init__(self, facts: Mapping[str, Any]) -> None:
         settings = facts["settings"]
         self.code: Mapping[str, Any] = facts.get("code", {})
-        #: The paused `queues`, or the `error` of reading them. Only present if the next revision ignores pauses.
-        self.pauses: Mapping[str, Any] = facts.get("pauses", {})
         self.queues = {queue["name"] if isinstance(queue, Mapping) else queue for queue in settings["queues"]}
         self.key_ids = set(facts["key_ids"])
         self.encryption = ENCRYPTION.get(str(settings.get("encryption")).lower(), "off")
@@ -107,8 +105,6 @@ class Change(NamedTuple):
     affects: Callable[[Row], bool | None]
     #: Whether the content of all tasks must be read.
     thorough: bool = False
-    #: An effect that stops the run even if no row is affected.
-    effect: str = ""
 
 
 def listed(names: Collection[str]) -> str:
@@ -179,20 +175,6 @@ def _code(before: Profile, after: Profile, rollback: bool) -> Iterator[Change]:
             yield Change("tasks", f"The next release does not {noun} {names}", remedy, _by_content(is_lost), thorough=True)
 
 
-def _older_runtime(before: Profile, after: Profile) -> Iterator[Change]:
-    """Yield the changes of a rollback to a release that contains version 0.2.0 of the runtime package."""
-    read = set(after.code.get("priorities", range(10)))
-    if before.broker.broker == "redis" and set(before.code.get("priorities", range(10))) - read:
-        description = "The next release ignores `priority_steps`, and does not read the Redis lists of other priorities than 0, 3, 6 and 9"
-        yield Change("tasks", description, "Wait until these tasks have run.", lambda row: row["priority"] not in read)
-    effects = [f"the pause of the queue {name}" for name in before.pauses.get("queues", [])]
-    effects += [f"the pauses cannot be read ({before.pauses['error']})"] if "error" in before.pauses else []
-    if effects:
-        description = "The next release ignores pauses, so its workers would take tasks from a paused queue"
-        remedy = "Resume the queue first, or deploy the previous code as a new release."
-        yield Change("tasks", description, remedy, lambda _: False, effect=", ".join(effects))
-
-
 def _encodings(before: Profile, after: Profile) -> Iterator[Change]:
     def encoded_as(*encodings: str) -> Callable[[Row], bool | None]:
         def test(row: Row) -> bool | None:
@@ -222,5 +204,5 @@ def changes(before: Profile, after: Profile | None, moving: bool = False, rollba
     if after.code and not before.code:
         # The current release does not load, so its own choice of a backend is unknown. The preflight has compared the inventory's.
         before.backend = after.backend
-    rules = _readers, partial(_code, rollback=rollback), _older_runtime, _encodings
+    rules = _readers, partial(_code, rollback=rollback), _encodings
     return [*_locations(before, after, moving), *(change for rule in rules for change in rule(before, after))]

@@ -43,8 +43,6 @@ class Item(NamedTuple):
     examined: bool = True
     #: '' for JSON and for encrypted messages, which `encodings` describes.
     content_type: str = ""
-    #: The priority in the name of the Redis list that holds a queued task.
-    priority: int = 0
 
 
 def _name(value: object) -> str:
@@ -116,7 +114,7 @@ class Tally:
     def add(self, application: str, database: str, item: Item, count: int = 1) -> None:
         """Count an item."""
         if len(self._counts) >= MOST_ROWS and (application, database, item) not in self._counts:
-            item = Item(item.kind, item.queue if item.kind in (QUEUED, SET_ASIDE) else "", examined=False, priority=item.priority)
+            item = Item(item.kind, item.queue if item.kind in (QUEUED, SET_ASIDE) else "", examined=False)
         # The runtime's test task expires within seconds.
         if count > 0 and item.task != PING:
             self._counts[application, database, item] += count

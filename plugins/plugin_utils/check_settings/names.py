@@ -25,6 +25,7 @@ OBSOLETE = (
     "celery_worker_group",
     "lab_group",
     "prometheus_group",
+    "rabbitmq_earlier_clients",
     "rabbitmq_group",
     "redis_group",
     "redis_sentinel_group",

@@ -65,7 +65,7 @@ class Batch:
             self._process.send({"input": ""})
 
     def _ended(self, _: object) -> None:
-        """Run the unanswered commands one by one, which also serves releases without `batch`, and reports why the process has ended."""
+        """Run the unanswered commands one by one, so that each reports its own error."""
         with self._lock:
             self.is_open, unanswered, self._pending = False, self._pending, {}
         for call, running in unanswered.values():

@@ -259,7 +259,7 @@ class Rabbitmq(Section):
         values = {name: settings.value(f"rabbitmq_{name}") for name in Limits.__dataclass_fields__}
         numbers: dict[str, Any] = {name: None if value is None else as_number(value) for name, value in values.items()}
         limits = Limits(**numbers)
-        return definitions(vhosts, self.users, limits, settings.flag("rabbitmq_earlier_clients"))
+        return definitions(vhosts, self.users, limits)
 
     def _vhost(self, application: dict[str, Any]) -> Vhost:
         name = str(application["name"])

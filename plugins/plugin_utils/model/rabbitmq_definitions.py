@@ -72,33 +72,22 @@ class Limits:
     dead_letters_max: int | None
 
 
-def definitions(vhosts: Sequence[Vhost], users: Sequence[Login], limits: Limits, earlier_clients: bool) -> Entry:
-    """Return the definitions without passwords, plus the keys `temporary` and `earlier` of the module rabbitmq_definitions.
-
-    With `earlier_clients`, the exchanges that earlier releases send to are kept. These have the names of the queues.
-    """
+def definitions(vhosts: Sequence[Vhost], users: Sequence[Login], limits: Limits) -> Entry:
+    """Return the definitions without passwords, plus the key `temporary` of the module rabbitmq_definitions."""
     vhost_limits = {"max-connections": limits.vhost_connections, "max-queues": limits.vhost_queues}
-    found: Entry = {
+    return {
         "vhosts": [
             {"name": vhost.name, "metadata": {"description": "Celery", "tags": [], "default_queue_type": "quorum"}} for vhost in vhosts
         ],
         "users": [_user(user, limits) for user in users],
         "parameters": [{"vhost": vhost.name, "component": "vhost-limits", "name": "limits", "value": vhost_limits} for vhost in vhosts],
-        "permissions": list(_permissions(vhosts, users, earlier=False)),
+        "permissions": list(_permissions(vhosts, users)),
         "policies": [policy for vhost in vhosts for policy in _policies(vhost, limits)],
         "exchanges": [exchange for vhost in vhosts for exchange in _exchanges(vhost)],
         "queues": [queue for vhost in vhosts for queue in _queues(vhost)],
         "bindings": [binding for vhost in vhosts for binding in _bindings(vhost)],
         "temporary": _any_of(TEMPORARY),
     }
-    if earlier_clients:
-        kinds = [(vhost, dict.fromkeys(vhost.queues, "topic") | {layout.DEAD_LETTERS: "direct"}) for vhost in vhosts]
-        found["earlier"] = {
-            "exchanges": [_exchange(vhost, name, kind) for vhost, names in kinds for name, kind in names.items()],
-            "bindings": [_binding(vhost, name, name, name) for vhost, names in kinds for name in names],
-            "permissions": list(_permissions(vhosts, users, earlier=True)),
-        }
-    return found
 
 
 def is_custom(user: Login) -> bool:
@@ -160,7 +149,7 @@ def _user(user: Login, limits: Limits) -> Entry:
     }
 
 
-def _permissions(vhosts: Sequence[Vhost], users: Sequence[Login], earlier: bool) -> Iterator[Entry]:
+def _permissions(vhosts: Sequence[Vhost], users: Sequence[Login]) -> Iterator[Entry]:
     """Yield each user's permissions.
 
     A user who may write to one object and read from another can bind and unbind the two. So no user may write to a task queue, or read
@@ -170,15 +159,14 @@ def _permissions(vhosts: Sequence[Vhost], users: Sequence[Login], earlier: bool)
         queues = [queue.replace(".", "[.]") for queue in vhost.queues]
         read_from = [*queues, layout.OUTCOMES, layout.OLD_SET_ASIDE_QUEUE]
         entrances = [*queues, f"celery_delayed_{DELAY_LEVELS - 1}"]
-        sent_to = [*(TASKS + name for name in entrances), layout.EVENTS, layout.BROADCAST_EXCHANGE, *(entrances if earlier else [])]
-        letters = [LETTER_EXCHANGE, *([layout.DEAD_LETTERS] if earlier else [])]
+        sent_to = [*(TASKS + name for name in entrances), layout.EVENTS, layout.BROADCAST_EXCHANGE]
         controls = [layout.PAUSE_EXCHANGE, layout.REVOKE_EXCHANGE]
         controls.append(TASKS + layout.OUTCOMES)
         revokes = [layout.REVOKE_EXCHANGE] if vhost.producers_may_revoke else []
         rights = {
             "worker": (
                 _any_of([LANES, *TEMPORARY]),
-                _any_of([*sent_to, *letters, *controls, layout.PERIODIC_EVENTS, layout.HELD_EXCHANGE, LANES, *TEMPORARY]),
+                _any_of([*sent_to, LETTER_EXCHANGE, *controls, layout.PERIODIC_EVENTS, layout.HELD_EXCHANGE, LANES, *TEMPORARY]),
                 _any_of([*read_from, PAUSES, layout.REVOKES, "held:.+", *KEPT, *EVENT_EXCHANGES, layout.BROADCAST_EXCHANGE, *TEMPORARY]),
             ),
             "producer": (_any_of([MAILBOX, REPLIES]), _any_of([*sent_to, *revokes, MAILBOX, REPLIES]), _any_of([REPLIES])),

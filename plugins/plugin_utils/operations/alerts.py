@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from ...module_utils.host.text import printable, table
+from ...module_utils.upgrades.runtime_versions import USAGE_ERROR
 from .fleet import Call, Fleet, Host, Report, Result, error_of, outage
 from .options import RefusedError
 from .runtime_command import in_application
@@ -30,8 +31,9 @@ def _calls(host: Host, page: bool) -> Iterator[tuple[str, Call]]:
 def _answers(result: Result) -> list[Mapping[str, Any]]:
     if result.get("rc") == 0 and "answers" not in result:
         return [json.loads(result["stdout"].splitlines()[-1])["celery-platform"]]
-    reason = result.get("stderr") or result.get("msg") or ""
-    reason = reason if reason and "No such command" not in reason else "Nothing was sent. Deploy first."
+    reason = result.get("stderr") or result.get("msg")
+    if not reason or result.get("rc") == USAGE_ERROR:
+        reason = "Nothing was sent. Deploy first."
     return result.get("answers") or [{"receiver": "-", "accepted": False, "answer": error_of({"msg": reason})}]
 
 

@@ -407,7 +407,6 @@ MAINTAIN = (
             Option("file", "redis_restore_file", "The backup, instead of the latest one.", Kind.PATH, "FILE"),
             Option("application", "restore_application", "Restore only this application.", Kind.APPLICATION, "APP"),
             _switch("dead-letters", "restore_dead_letters", "Restore only dead letters, also those that were purged."),
-            _switch("merge", "redis_restore_merge", "Has no effect, because a restore always merges.", "MERGE"),
             Option("origin", "redis_restore_origin", "Accept a backup of the deployment with this ID.", make="ORIGIN"),
         ),
         destructive=True,

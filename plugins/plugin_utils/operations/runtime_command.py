@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from ...module_utils.formats.text import LISTING_VARIABLE
+from ...module_utils.upgrades import runtime_versions
 from ..model.section import as_data
 from ..run import run_record
 from . import on_call, rabbitmq_listing, workers
@@ -73,6 +74,17 @@ def with_listing(fleet: Fleet, host: Host, plan: Mapping[str, Any], listings: Ma
     return replace(call, arguments={**call.arguments, "argv": argv, "input": listings[host.application]})
 
 
+def with_runtime_advice(fleet: Fleet, results: Mapping[str, Result]) -> dict[str, Result]:
+    """Return the results by host. The usage error of an unsupported runtime package is replaced by the advice to deploy."""
+    advised = dict(results)
+    refusing = [host for host, result in results.items() if result.get("rc") == runtime_versions.USAGE_ERROR]
+    versions = fleet.call(refusing, lambda host: Call("run", {"argv": in_application(host, *runtime_versions.COMMAND)}))
+    for host, version in versions.items():
+        if runtime_versions.is_before(runtime_versions.OLDEST, version.get("rc"), version.get("stdout", "")):
+            advised[host] = {**results[host], "stderr": f"{runtime_versions.TOO_OLD} Deploy the application first."}
+    return advised
+
+
 def unrecorded(results: Mapping[str, Result]) -> list[str]:
     """Return a warning for each host that could not write its audit log."""
     reasons = {host: error_of({"msg": result["unrecorded"]}) for host, result in results.items() if "unrecorded" in result}
@@ -85,6 +97,7 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
     listed = [*applications.values()] if plan["name"] in LISTING_COMMANDS else []
     listings, warnings = rabbitmq_listing.read(fleet, listed, options.get("queue") or "", options.get("id") or "")
     results = fleet.call(applications, lambda host: with_listing(fleet, host, plan, listings))
+    results = with_runtime_advice(fleet, results)
     report = on_call.report({applications[host]: result for host, result in results.items()}, plan)
     data = json.loads(report["output"] or "{}") if plan["json"] else None
     warnings += unrecorded(results)

@@ -37,7 +37,8 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
         return answers[host][call] if host in answers else outage(fleet.down.get(host, "excluded by --limit"))
 
     journals = {host: result(host, "journal") for host in logs.hosts_of(fleet, options["application"])}
-    results = {name: result(host, "state") for host, name in applications.items()}
+    states = runtime_command.with_runtime_advice(fleet, {host: result(host, "state") for host in applications})
+    results = {applications[host]: state for host, state in states.items()}
     # Reading RabbitMQ's queues is slow, and needless for a task that is running or has succeeded.
     unsettled = [name for name, found in results.items() if (on_call.document(found) or {}).get("state") in UNSETTLED]
     listings, warnings = rabbitmq_listing.read(fleet, unsettled, id=options["id"])

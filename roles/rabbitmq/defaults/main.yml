@@ -78,9 +78,6 @@ rabbitmq_dead_letters_expire: "{{ celery_app_settings.dead_letters_expire | defa
 # The `max-length` of each application's dead letter queues. By default there is none. RabbitMQ drops the oldest without a log line, so
 # prefer `dead_letters_max` in `celery_app_settings`.
 rabbitmq_dead_letters_max:
-# Whether to keep the existing exchanges and permissions that workers and producers of earlier versions publish with. Set this to false on
-# the command line once all workers and producers are upgraded.
-rabbitmq_earlier_clients: true
 # Fraction of the host's memory above which RabbitMQ blocks publishers.
 rabbitmq_memory_watermark: 0.4
 # Free disk space below which RabbitMQ blocks publishers, as a size such as 1GB or 512Mi.

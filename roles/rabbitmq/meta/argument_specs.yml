@@ -203,12 +203,6 @@ argument_specs:
         description: Maximum number of channels per user across all connections, or -1 for no limit. Administrators are exempt.
         type: int
         default: 50000
-      rabbitmq_earlier_clients:
-        description: >-
-          Whether to keep the existing exchanges and permissions that workers and producers of earlier versions publish with. Set this to
-          false on the command line once all workers and producers are upgraded.
-        type: bool
-        default: true
       rabbitmq_memory_watermark:
         description: Fraction of the host's memory above which RabbitMQ blocks publishers.
         type: float

@@ -46,7 +46,6 @@ STEPS = {
     "queues": Step("", "2 dead letters"),
     "limits": Step("", "/1"),
     "pause": Step("default --reason=test", "Confirmed by celery@"),
-    "describe pauses": Step("", '["default"]'),
     "describe code": Step("", TASK),
     "describe workers": Step("", '"broker_error": ""'),
     "describe counts": Step("dead-letters", '{"dead-letters": 2}', "rabbitmq"),

@@ -6,10 +6,9 @@ from contextlib import nullcontext
 import pytest
 import redis
 
-from celery_platform._brokers.rabbitmq.held import INDEX, list_lanes, name_of
 from support import permissions
-from support.outages import alarm, without_majority
-from support.sites import Site, cli, wait_for
+from support.outages import alarm
+from support.sites import Site, wait_for
 from support.targets import only_in_test_all
 from support.watchers import running
 
@@ -113,17 +112,3 @@ def test_they_become_dead_letters_if_their_task_is_removed(limited, held):
     with limited.worker():
         wait_for("the dead letters", lambda: limited.site.log().count("dead letter: unknown-task") == 10, why=limited.site.log)
     assert limited.counts() == (0, 0, 10)
-
-
-@pytest.mark.parametrize("limited", ["rabbitmq"], indirect=True)
-def test_requeue_fails_in_an_outage_and_loses_no_task(limited, held, alarm, rabbitmq_node):
-    site = limited.site
-    with alarm("disk"):
-        assert "alarm" in cli(site, "limits", "--requeue", status=1).stderr
-    with site.producer().connection_for_read() as connection:
-        lanes = [name_of(lane) for lane in list_lanes(connection.default_channel)]
-    for queue in (INDEX, lanes[0], "default"):
-        with without_majority(rabbitmq_node[1], queue, site.environment["CELERY_PLATFORM_BROKER_URL"]):
-            assert "Run the command again" in cli(site, "limits", "--requeue", status=1).stderr
-    assert cli(site, "limits", "--requeue").stdout == "10 held tasks requeued\n"
-    assert_run_in_order(limited, held)

@@ -5,12 +5,11 @@ import time
 
 import pytest
 
-from support import REPOSITORY
 from support.released_runtime import released_runtime
+from support.sites import cli
 from support.targets import only_in_test_all
 
 pytestmark = only_in_test_all
-PROBE = (REPOSITORY / "plugins/module_utils/upgrades/release_probe.py").read_text()
 
 
 @pytest.fixture(scope="module")
@@ -59,50 +58,22 @@ def test_tasks_that_the_released_worker_deferred_run_once(limited, released):
     assert sorted(limited.started(ids)) == sorted(ids)
 
 
-@pytest.mark.parametrize("limit", [{"rate": "5/s"}, {"slots": 1}], ids=["rate", "slots"])
-def test_mixed_workers_share_a_limit(limited, released, limit):
-    limited.limit(**limit)
+def test_mixed_workers_share_the_slots(limited, released):
+    limited.limit(slots=1)
     with limited.worker(runtime=released), limited.worker():
-        sent = time.monotonic()
         ids = limited.send(50, kwargs={"seconds": 0.1})
         limited.wait_for(ids)
-    assert sorted(limited.started()) == sorted(ids)
-    if "slots" in limit:
-        assert limited.most_at_once(ids) == 1
-    else:
-        # 0.3.0 allows a burst of one second's tasks.
-        assert all(earlier <= 5 + 5 * (start - sent) for earlier, start in enumerate(limited.start_times()))
-
-
-def test_rollback_after_a_crash_strands_no_task(limited, released):
-    limited.limit(rate="1/h")
-    with limited.worker() as worker:
-        ids = limited.hold(15)
-        worker.kill()
-    limited.limit(slots=2)
-    limited.site.environment["PYTHONPATH"] = f"{released}:{limited.site.folder}"
-    with limited.worker():
-        if limited.app.conf.broker_url.startswith("amqp"):
-            # As roles/celery_app/tasks/requeue_held.yml does.
-            limited.site.run("python", "-c", PROBE, "requeue")
-        limited.wait_for(ids)
-    assert sorted(limited.started(ids[1:])) == sorted(ids[1:])
+    assert (sorted(limited.started()), limited.most_at_once(ids)) == (sorted(ids), 1)
 
 
 @pytest.mark.parametrize("limited", ["rabbitmq"], indirect=True)
-def test_deploy_guard_counts_held_tasks(limited, released):
+def test_deploy_guard_counts_held_tasks(limited):
     limited.limit(rate="1/h")
     with limited.worker():
         limited.hold(5)
 
-    def counts():
-        output = limited.site.run("python", "-c", PROBE, "counts", "absent", *limited.app.amqp.queues).stdout
-        return json.loads(output.splitlines()[-1])["celery-platform"]
-
-    found = counts()
+    output = cli(limited.site, "describe", "counts", "--", "absent", *limited.app.amqp.queues).stdout
+    found = json.loads(output.splitlines()[-1])["celery-platform"]
     assert "absent" not in found
     assert sum(found.values()) == 4
     assert any(name.startswith("held:") for name in found)
-    # After a rollback, the fallback gives the same answer.
-    limited.site.environment["PYTHONPATH"] = f"{released}:{limited.site.folder}"
-    assert counts() == found

@@ -15,7 +15,6 @@ from celery_platform._observability.periodic_channel import EXCHANGE
 from celery_platform._observability.periodic_report import EVENT_FIELD, REPORT_EVENT, SUCCESS_EVENT, Record, Report
 from celery_platform.settings import Settings
 from support import permissions
-from support.released_runtime import released_runtime
 from support.shop import shop
 from support.sites import wait_for
 from support.targets import on_redis_first
@@ -72,18 +71,6 @@ def test_producer_cannot_replace_the_report_or_add_a_success(shop, redis_url, re
                 publish_event(app, producer, "web", REPORT_EVENT, report("forged"))
     denied = permissions.redis_denials(server) or wait_for("the log entry", request.getfixturevalue("rabbitmq_log").denials)
     assert all(permissions.PRODUCER in entry for entry in denied)
-
-
-@pytest.mark.slow
-@on_redis_first("shop")
-def test_reports_of_the_previous_release_count_while_its_workers_run(shop, redis_url, tmp_path):
-    app, current = shop.producer(), shop.environment["PYTHONPATH"]
-    shop.environment["PYTHONPATH"] = f"{shop.folder}:{released_runtime(tmp_path, '601b4d3')}"
-    with shop.worker(), app.connection_for_write() as beat:
-        shop.environment["PYTHONPATH"] = current
-        become_monitor(shop, redis_url)
-        with running(shop) as metrics:
-            wait_for("the report", lambda: publish_celery_event(app, beat, REPORT_EVENT, report("old")) or overdue(metrics), seconds=90)
 
 
 @pytest.mark.slow

@@ -15,7 +15,6 @@ from celery.schedules import crontab, schedstate, schedule
 
 from celery_platform._beat import entries
 from celery_platform._beat.tracking import advance, forget_unverifiable
-from celery_platform._exporter import periodic
 from celery_platform._exporter.periodic import PeriodicCollector
 from celery_platform._observability.event_validation import sanitize_event
 from celery_platform._observability.periodic_report import MAX_ENTRIES, MAX_TEXT_LENGTH, REPORT_EVENT, SUCCESS_EVENT, Record, Report
@@ -184,18 +183,6 @@ def test_exporter_keeps_a_success_that_beat_has_not_reported_yet():
     deliver(collector, SUCCESS_EVENT, '{"id": 102, "unknown": 103}')
     deliver(collector, REPORT_EVENT, failing_report())
     assert gauges(collector) == [{"entry": 102}, {"entry": 0}]
-
-
-def test_exporter_discards_the_report_when_beat_ticks_without_reporting(monkeypatch):
-    collector = PeriodicCollector()
-    deliver(collector, REPORT_EVENT, failing_report())
-    collector.record_untrusted({"type": "beat-tick"}, has_older_workers=lambda: True)
-    assert gauges(collector)[1]
-    monkeypatch.setattr(periodic, "REPORT_TIMEOUT", -1)
-    collector.record_untrusted({"type": "beat-tick"}, has_older_workers=lambda: False)
-    assert gauges(collector)[1]
-    collector.record_untrusted({"type": "beat-tick"}, has_older_workers=lambda: True)
-    assert gauges(collector) == [{}, {}]
 
 
 def test_largest_report_passes_validation_and_further_entries_are_dropped():

@@ -17,7 +17,7 @@ from support.waiting import wait_for
 #: Seconds from now at which countdowns are due. However long the upgrade takes, some are due during it and one soon after it.
 #: The last is due before version 0.1.0's visibility timeout of one hour, which would redeliver an abandoned task by itself.
 COUNTDOWNS = range(20, 3001, 20)
-#: Seconds between two looks at a host. Each starts a Python process there.
+#: Seconds between two polls of a host. Each starts a Python process there.
 POLL = 3
 #: The example application's entry that beat sends every ten seconds.
 FREQUENT = "expire-carts"
@@ -39,6 +39,10 @@ class Case:
     @property
     def has_on_call(self):
         return self.release not in ("33998d3", "ce70bec")
+
+    @property
+    def has_supported_runtime(self):
+        return self.release not in ("33998d3", "ce70bec", "601b4d3", "0952e46", "4213a17", "065976a", "a2d9c42", "5d0b758")
 
     @property
     def has_deployment_id(self):
@@ -355,18 +359,18 @@ def check_schedule(case, site, stored):
 
 
 def check_pause(case, site, stored):
-    """The upgraded brokers must allow a pause, and a rollback must not start workers that ignore it."""
+    """The upgraded brokers must allow a pause, and a rollback must keep it. A rollback to an unsupported runtime is refused."""
     assert cli(site, "pause batch")["ignored_by"] == []
     site.client("send", dict.fromkeys(ids := new_ids(3)), "batch")
-    if case.has_on_call:
+    if case.has_supported_runtime:
         site.make("rollback")
     # Version 0.1.0 kept no release to roll back to.
     elif case.release != "33998d3":
-        with pytest.raises(AssertionError, match="the pause of the queue batch"):
+        with pytest.raises(AssertionError, match="Deploy its commit again"):
             site.make("rollback")
     assert site.client("results", ids) == {}
     cli(site, "resume batch")
-    assert {result["result"]["runtime"] == stored.runtime for result in finished(site, ids).values()} == {case.has_on_call}
+    assert {result["result"]["runtime"] == stored.runtime for result in finished(site, ids).values()} == {case.has_supported_runtime}
 
 
 def check_restore(case, site, stored, backup):

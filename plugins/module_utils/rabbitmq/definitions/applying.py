@@ -76,8 +76,3 @@ def _warnings(difference: Difference) -> Iterator[str]:
         yield f"Messages remain in the vhost of an application that is no longer in the inventory: {queues}"
     if difference.has_default_guest:
         yield "RabbitMQ has the user guest with its default password. If nothing uses it, run: rabbitmqctl delete_user guest"
-    if difference.earlier:
-        yield (
-            "RabbitMQ still grants extra permissions for clients of earlier Celery Platform versions. After you upgrade all clients, run "
-            f"the playbook with -e rabbitmq_earlier_clients=false. This applies to: {', '.join(difference.earlier)}"
-        )

@@ -45,15 +45,14 @@ class Difference:
         self.clashes = self._clashes()
         self.has_default_guest = any(user["name"] == "guest" and has_password(user, "guest") for user in found["users"])
 
-        definitions, self.earlier = _with_earlier_clients(request.definitions, found)
-        wanted = {kind: definitions[kind] + request.custom.get(kind, []) for kind in KEYS}
+        wanted = {kind: request.definitions[kind] + request.custom.get(kind, []) for kind in KEYS}
         for kind in KEYS:
             self._plan_imports(kind, by_key(wanted, kind), by_key(found, kind))
         self.invalid = self._objections()
         self._plan_access_removals(wanted, managed_vhosts, application_vhosts)
         if not self.changes and self.record.owned != self.record.stored:
             self.changes.append(f"change global parameter {request.mark}")
-        self._plan_queue_removals(definitions, application_vhosts & managed_vhosts)
+        self._plan_queue_removals(request.definitions, application_vhosts & managed_vhosts)
         self.stranded = stranded_queues(found, managed_vhosts - application_vhosts, cluster)
 
     def _clashes(self) -> list[str]:
@@ -139,15 +138,3 @@ class Difference:
     def _remove(self, kind: str, key: Key) -> None:
         self.removed.append((kind, key))
         self.changes.append(f"remove {title(kind, key)}")
-
-
-def _with_earlier_clients(definitions: Document, found: Document) -> tuple[Document, list[str]]:
-    """Add the objects under the key `earlier` for the vhosts that still have one of its exchanges. Also return these vhosts."""
-    earlier = definitions.get("earlier")
-    if not earlier:
-        return definitions, []
-    vhosts = {vhost for vhost, _ in keys_of(earlier, "exchanges") & keys_of(found, "exchanges")}
-    extended = dict(definitions)
-    for kind, items in earlier.items():
-        extended[kind] = definitions[kind] + [item for item in items if item["vhost"] in vhosts]
-    return extended, sorted(vhosts)

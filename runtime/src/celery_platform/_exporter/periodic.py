@@ -7,13 +7,12 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Any
 
 from prometheus_client.metrics_core import GaugeMetricFamily, Metric
 
 from celery_platform._core.messages import MALFORMED_ERRORS
-from celery_platform._legacy.periodic_events import REPORT_TIMEOUT
 from celery_platform._observability.periodic_report import EVENT_FIELD, REPORT_EVENT, SUCCESS_EVENT, Report, parse_successes
 
 logger = logging.getLogger("celery_platform.exporter")
@@ -24,18 +23,6 @@ class PeriodicCollector:
 
     def __init__(self) -> None:
         self.report: Report | None = None
-        #: The time (time.monotonic) of the first tick since the last report.
-        self.first_tick: float | None = None
-
-    def record_untrusted(self, event: dict[str, Any], has_older_workers: Callable[[], bool]) -> None:
-        """Record an event from Celery's event exchange, which a producer can forge, only while `has_older_workers()` is true."""
-        kind = event["type"]
-        if kind == "beat-tick" and self.report:
-            self.first_tick = self.first_tick or time.monotonic()
-            if time.monotonic() - self.first_tick > REPORT_TIMEOUT and has_older_workers():
-                self.report = None
-        elif kind in (REPORT_EVENT, SUCCESS_EVENT) and has_older_workers():
-            self.record(event)
 
     def record(self, event: dict[str, Any]) -> None:
         """Record a validated event from beat or a worker. Unrelated and malformed events are ignored."""
@@ -44,7 +31,7 @@ class PeriodicCollector:
             if kind == REPORT_EVENT:
                 # Beat learns of a success a few seconds later than the exporter.
                 known = {id: record.last_success for id, record in self.report.records.items()} if self.report else {}
-                self.report, self.first_tick = Report.from_json(event[EVENT_FIELD]).with_successes(known, time.time()), None
+                self.report = Report.from_json(event[EVENT_FIELD]).with_successes(known, time.time())
             elif kind == SUCCESS_EVENT and self.report:
                 self.report = self.report.with_successes(parse_successes(event[EVENT_FIELD]), time.time())
         except MALFORMED_ERRORS as error:

@@ -34,7 +34,6 @@ from celery_platform._exporter.pauses import PauseCollector
 from celery_platform._exporter.periodic import PeriodicCollector
 from celery_platform._exporter.receiver import receive
 from celery_platform._exporter.set_aside import SetAsideCollector
-from celery_platform._legacy.periodic_events import ReleaseSurvey
 from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.exporter")
@@ -146,7 +145,6 @@ def serve(
     concurrency, delays, periodic = ConcurrencyCollector(), DelayCollector(), PeriodicCollector()
     for collector in (concurrency, delays, limits, periodic, PauseCollector(app, settings), SetAsideCollector(settings)):
         registry.register(collector)
-    survey = ReleaseSurvey(app)
 
     def record(event: dict[str, Any]) -> None:
         events.record(event)
@@ -154,7 +152,6 @@ def serve(
             concurrency.record(event)
             delays.record(event)
             limits.record(event)
-            periodic.record_untrusted(event, survey.has_older_workers)
 
     with Server(address, registry, tls) as server:
         for number in (signal.SIGTERM, signal.SIGINT):

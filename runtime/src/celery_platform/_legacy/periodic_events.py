@@ -19,8 +19,6 @@ from celery_platform._core.messages import MALFORMED_ERRORS
 STATS_KEY = "periodic_exchange"
 #: Seconds to wait for the workers' replies, and for which the result is reused.
 REPLY_TIMEOUT, SURVEY_INTERVAL = 1, 30
-#: Seconds for which beat may tick without reporting until its last report is discarded, as it must be after a rollback to 0.2.0.
-REPORT_TIMEOUT = 120
 #: The queue of successes in 0.3.0, which monitors and producers can change.
 OLD_QUEUE = layout.OLD_PERIODIC_SUCCESSES
 #: The key in the report's file that marks the end of the takeover. Version 0.3.0 drops it when it rewrites the file.

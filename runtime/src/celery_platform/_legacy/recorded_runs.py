@@ -1,4 +1,4 @@
-"""Reads the recorded runs of 0.7.0, and keeps a worker's summary readable for that version.
+"""Reads the recorded runs of 0.7.0.
 
 Its records lack `Tally.longest` and `Period.switched`, and its summaries lack `previous` and `life`. These fields have defaults.
 """
@@ -9,8 +9,6 @@ from collections.abc import Iterator, Sequence
 
 from celery_platform._core.run_records import MINUTE, Period
 
-#: Version 0.7.0 discards a summary without these fields.
-SUMMARY_FIELDS: dict[str, list[object]] = {"rates": []}
 #: A running worker begins each period within so many seconds of the full minute.
 _PERIOD_DELAY = 5
 

@@ -13,7 +13,6 @@ from typing import Any
 from celery import Celery
 
 from celery_platform._core.run_records import MALFORMED, Tallies, Tally, number, text
-from celery_platform._legacy.recorded_runs import SUMMARY_FIELDS
 from celery_platform._observability.run_history import Baseline
 
 STATS_KEY = "recent_runs"
@@ -68,7 +67,7 @@ class Summary:
         tasks = [[name, tally.to_json() | {"durations": {}, "waits": {}}] for name, tally in self.tasks.items()]
         latest = {"succeeded": self.latest.succeeded, "failed": self.latest.failed}
         life = [[name, task.to_json()] for name, task in self.life.items()]
-        return vars(self) | {"tasks": tasks, "latest": latest, "life": life} | SUMMARY_FIELDS
+        return vars(self) | {"tasks": tasks, "latest": latest, "life": life}
 
     @classmethod
     def from_json(cls, given: Any) -> Summary:

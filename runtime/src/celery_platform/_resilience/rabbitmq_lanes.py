@@ -1,8 +1,8 @@
 """Holds tasks in RabbitMQ, in a quorum queue for each lane (_brokers/rabbitmq/held.py).
 
-A message is acknowledged after RabbitMQ has confirmed its copy, so a crash in between duplicates a window. After a rollback, workers may
-not read lanes. Each held message therefore has a TTL, after which RabbitMQ returns it to its queue. The TTL grows with the message's
-position, so the rate of these returns does not grow with the backlog.
+A message is acknowledged after RabbitMQ has confirmed its copy, so a crash in between duplicates a window. A failed upgrade can return to
+workers that do not read lanes. Each held message therefore has a TTL, after which RabbitMQ returns it to its queue. The TTL grows with the
+message's position, so the rate of these returns does not grow with the backlog.
 """
 
 from __future__ import annotations

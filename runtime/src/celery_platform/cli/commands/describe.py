@@ -1,6 +1,6 @@
 """`celery-platform describe`: the internal command by which a release describes itself to the deploy and rollback guards.
 
-Later versions of the playbooks run it in this release, so subjects and keys may be added, but never changed or removed.
+Later versions of the playbooks run it in this release, so a subject or key that they read must not change.
 """
 
 from __future__ import annotations
@@ -13,11 +13,9 @@ import click
 from celery import Celery, Task
 from kombu import compression, serialization
 
-from celery_platform._bootstrap.configuration import celery_config
 from celery_platform._bootstrap.pools import DEFAULT_CONCURRENCY
 from celery_platform._bootstrap.preload import load_tasks
 from celery_platform._brokers.app_routing import settings_of
-from celery_platform._core.layout import PRIORITIES
 from celery_platform._operations import survey
 from celery_platform._operations.pausing import current_pauses
 from celery_platform.cli._answers import print_answer
@@ -57,20 +55,10 @@ def print_code(app: Celery) -> None:
             "signatures": {name: found for name, task in sorted(app.tasks.items()) if (found := _parameters(task)) is not None},
             "codecs": sorted({compression._aliases.get(name, name) for name in codecs if name}),
             "content_types": sorted(serialization.prepare_accept_content(app.conf.accept_content)),
-            "priorities": list(PRIORITIES),
-            "pauses": True,
             # The application cannot choose its own Redis, so only other backends are named, without their login and options.
             "backend": "" if backend.startswith(("redis", "sentinel")) else re.sub("//.*@", "//", backend).partition("?")[0],
         }
     )
-
-
-@describe.command()
-def pauses() -> None:
-    """Print the paused queues. The application is not imported, so that a broken release can be rolled back."""
-    app, settings = Celery(), read_settings()
-    app.conf.update(celery_config(settings))
-    print_answer(sorted(current_pauses(app, settings)))
 
 
 @describe.command()

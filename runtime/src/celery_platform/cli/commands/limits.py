@@ -9,31 +9,22 @@ from typing import Any
 import click
 
 from celery_platform._brokers.lanes import divided
-from celery_platform._brokers.rabbitmq import held
 from celery_platform._core.masking import masker
 from celery_platform._core.text import printable
-from celery_platform._resilience import rabbitmq_lanes
 from celery_platform._resilience.slot_store import SlotStore
-from celery_platform.cli.console import open_deployment, print_table, read_settings
+from celery_platform.cli.console import print_table, read_settings
 from celery_platform.exceptions import SlotsUnavailable
 from celery_platform.settings import Settings
 
 
 @click.command()
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
-@click.option(
-    "--requeue", is_flag=True, help="Instead, return the tasks held in RabbitMQ to their queues, for workers before version 0.4.0."
-)
-def limits(as_json: bool, requeue: bool) -> None:
+def limits(as_json: bool) -> None:
     """Show each concurrency limit and the tasks that hold its slots.
 
     A slot is marked as expired if its worker has stopped renewing it. It does not count as used, and a waiting task will free it.
     """
     settings = read_settings()
-    if requeue:
-        count = _requeue() if settings.uses_rabbitmq else 0
-        click.echo(json.dumps({"requeued": count}) if as_json else f"{count} held tasks requeued")
-        return
     try:
         found = _read_limits(settings) if settings.concurrency_limits else []
     except SlotsUnavailable as error:
@@ -44,12 +35,6 @@ def limits(as_json: bool, requeue: bool) -> None:
         print_table(("Limit", "Used", "Task", "ID", "Worker", "Since", ""), [row for limit in found for row in _rows(limit)])
     else:
         click.echo("No concurrency limits are set. Add concurrency_limits to celery_app_settings.")
-
-
-def _requeue() -> int:
-    with open_deployment(moves=True) as (app, _), app.connection_for_read(heartbeat=0) as connection:
-        channel = connection.ensure_connection(max_retries=3).default_channel
-        return sum(1 for _ in rabbitmq_lanes.requeue(app, channel, held.list_lanes(channel), app.amqp.queues))
 
 
 def _read_limits(settings: Settings) -> list[dict[str, Any]]:

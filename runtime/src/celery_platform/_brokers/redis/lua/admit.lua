@@ -17,9 +17,8 @@
 -- whole limit has been unused for its sake. The other queues then have the limit for as long, which leaves them half of the time.
 local absent, due_key, token_turns, holders, evictions, ids, slot_turns, failures_key, open_key = unpack(KEYS)
 local ask, holder = cjson.decode(ARGV[1]), ARGV[2]
--- Other workers may take tokens up to MAX_SLACK seconds early. A slot is idle briefly when it changes workers, so a turn at the slots
--- begins after SLOT_PATIENCE seconds.
-local MAX_SLACK, SLOT_PATIENCE, MIN_KEEP, MAX_KEEP, FORGET_AFTER = 1, 0.25, 5, 60, 3600
+-- A slot is idle briefly when it changes workers, so a turn at the slots begins after SLOT_PATIENCE seconds.
+local SLOT_PATIENCE, MIN_KEEP, MAX_KEEP, FORGET_AFTER = 0.25, 5, 60, 3600
 local time = redis.call('TIME')
 local now = time[1] + time[2] / 1000000
 local reply, lines, refusing, has_written = { 'admitted', '0' }, {}, nil, false
@@ -31,7 +30,7 @@ local function write(...)
 end
 
 local function set_due(due)
-  write('SET', due_key, string.format('%.6f', due), 'PX', math.ceil((due - now + MAX_SLACK) * 1000))
+  write('SET', due_key, string.format('%.6f', due), 'PX', math.ceil((due - now + ask.slack) * 1000))
 end
 
 local function open_circuit()
@@ -92,7 +91,7 @@ end
 local due
 if ask.interval then
   due = math.max(now, tonumber(redis.call('GET', due_key) or 0))
-  if due - now > ask.interval + MAX_SLACK then
+  if due - now > ask.interval + ask.slack then
     -- A deploy has raised the rate.
     due = now + ask.interval
     set_due(due)
