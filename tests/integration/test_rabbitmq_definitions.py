@@ -115,7 +115,7 @@ def channel(rabbitmq_node: tuple[str, Control]) -> Iterator[Callable[..., Any]]:
 
 @pytest.fixture
 def declare(rabbitmq_node: tuple[str, Control]) -> Callable[[str, list[str]], None]:
-    """Return a function that lets the runtime package declare in a new vhost what it needs for these queues."""
+    """Return a function that lets the runtime package declare its objects for these queues in a new vhost."""
     url, control = rabbitmq_node
 
     def declare_in(vhost: str, queues: list[str]) -> None:
@@ -149,7 +149,7 @@ def password(user: str) -> str:
 
 
 def definitions(control: Control, vhost: str = "") -> dict[str, list[dict[str, Any]]]:
-    """Return what the node has, or what is in a vhost of it."""
+    """Return the definitions of the node, or of one vhost."""
     every = json.loads(control("export_definitions", "-"))
     return {
         kind: [
@@ -174,7 +174,7 @@ USERS = [
 
 
 @only_in_test_all
-def test_what_it_defines_is_what_the_runtime_declares(define: Define, control: Control, declare: Callable[[str, list[str]], None]) -> None:
+def test_definitions_match_the_runtimes_declarations(define: Define, control: Control, declare: Callable[[str, list[str]], None]) -> None:
     queues = ["critical", "default", "mail.eu"]
     declare("declared", queues)
 
@@ -202,7 +202,7 @@ def test_what_it_defines_is_what_the_runtime_declares(define: Define, control: C
 
 
 @only_in_test_all
-def test_a_password_is_changed_when_it_is_another(define: Define, control: Control, channel: Callable[..., Any]) -> None:
+def test_password_is_changed_only_if_it_differs(define: Define, control: Control, channel: Callable[..., Any]) -> None:
     define(USERS, {"shop": ["default"]})
     opened = channel("orders", "shop")
     changed = [USERS[0], {"name": "orders", "password": "An0ther/password"}, *USERS[2:]]
@@ -210,12 +210,12 @@ def test_a_password_is_changed_when_it_is_another(define: Define, control: Contr
     assert "Success" in control("authenticate_user", "orders", "An0ther/password")
     with pytest.raises(subprocess.CalledProcessError):
         control("authenticate_user", "orders", password("orders"))
-    # Who is connected stays so.
+    # Existing connections stay open.
     opened.queue_declare("default", passive=True)
 
 
 @only_in_test_all
-def test_what_is_ours_and_unwanted_goes_and_all_else_stays(define: Define, control: Control) -> None:
+def test_only_managed_obsolete_objects_are_removed(define: Define, control: Control) -> None:
     define([*USERS, {"name": "left"}], {"shop": ["default"], "other": ["default"]})
     control("add_user", "own", "own")
     control("add_vhost", "own")
@@ -241,7 +241,7 @@ def test_what_is_ours_and_unwanted_goes_and_all_else_stays(define: Define, contr
 
 
 @only_in_test_all
-def test_a_queue_that_is_no_longer_wanted_goes_once_no_task_is_for_it(
+def test_obsolete_queue_is_removed_once_it_has_no_tasks(
     define: Define, control: Control, channel: Callable[..., Any]
 ) -> None:
     define(USERS, {"retired": ["default", "old"]})
@@ -364,7 +364,7 @@ def test_tasks_of_a_renamed_application_are_reported(define: Define, control: Co
 
 
 @only_in_test_all
-def test_what_cannot_be_changed_stops_all_else(define: Define, control: Control) -> None:
+def test_conflict_prevents_all_changes(define: Define, control: Control) -> None:
     control("add_vhost", "fixed")
     # With another default type of queues, which RabbitMQ 3.10 does not change, nor need be.
     assert "add queue fixed/default" in define(USERS, {"fixed": ["default"]})["changes"]
@@ -379,14 +379,14 @@ def test_what_cannot_be_changed_stops_all_else(define: Define, control: Control)
 
 
 @only_in_test_all
-def test_a_check_of_a_node_that_does_not_run_says_all(define: Define) -> None:
+def test_check_mode_lists_all_changes_for_a_stopped_node(define: Define) -> None:
     checked = define(USERS, {"shop": ["default"]}, "--check", node="none@localhost")
     assert checked["changed"]
     assert checked["conflicts"] == []
     assert "none@localhost" in define(USERS, {"shop": ["default"]}, node="none@localhost")["msg"]
 
 
-# --- What users may do ---
+# --- Permissions ---
 
 SHOP = """
 import os
@@ -454,7 +454,7 @@ app.control.revoke(task.id)
 
 @pytest.fixture
 def sites(define: Define, rabbitmq_node: tuple[str, Control], tmp_path: Path) -> Callable[[str], Site]:
-    """Return a function that gives a site whose services are a user."""
+    """Return a function that creates a site whose services log in as a given user."""
     define(USERS, {"orders": ["default", "critical"], "other": ["default", "mail.default"]})
     address = rabbitmq_node[0].rpartition("@")[2]
 
@@ -473,7 +473,7 @@ def refusals(log: Path) -> list[str]:
 
 
 @only_in_test_all
-def test_each_user_can_do_what_it_is_for(sites: Callable[[str], Site], control: Control) -> None:
+def test_each_user_has_the_permissions_of_its_purpose(sites: Callable[[str], Site], control: Control) -> None:
     log = Path(control("eval", 'os:getenv("HOME").').strip().strip('"')) / "out"
     worker, producer, monitoring = (sites(name) for name in ("orders", "web", "flower"))
 
@@ -508,12 +508,12 @@ def sent(channel: Any, exchange: str, key: str) -> None:
 
 
 def delayed(seconds: int, queue: str) -> str:
-    """Return the routing key of what is to wait (kombu/transport/native_delayed_delivery.py)."""
+    """Return the routing key of a delayed message (kombu/transport/native_delayed_delivery.py)."""
     return ".".join(f"{seconds:028b}") + f".{queue}"
 
 
 def own(channel: Any) -> str:
-    """Declare a queue as each worker has them; return its name."""
+    """Declare an exclusive queue, as a worker does, and return its name."""
     return str(channel.queue_declare(f"celeryev.{uuid4()}", durable=False, exclusive=True).queue)
 
 
@@ -565,7 +565,7 @@ REFUSED = {
 
 
 @pytest.mark.usefixtures("sites")
-def test_each_user_is_refused_all_else(channel: Callable[..., Any]) -> None:
+def test_other_operations_are_refused(channel: Callable[..., Any]) -> None:
     tried = []
     for user, deeds in REFUSED.items():
         for name, deed in deeds.items():
@@ -591,18 +591,18 @@ def test_monitoring_follows_all_applications_and_takes_tasks_of_none(channel: Ca
 
 @only_in_test_all
 @pytest.mark.usefixtures("sites")
-def test_a_delayed_task_comes_to_its_queue_alone(channel: Callable[..., Any]) -> None:
+def test_delayed_task_reaches_only_its_own_queue(channel: Callable[..., Any]) -> None:
     with closing(channel("root", "other")) as one:
         sent(one, "tasks:celery_delayed_27", delayed(1, "mail.default"))
         wait_for("the task", lambda: Queue("mail.default")(one).get(no_ack=True))
         assert Queue("default")(one).get(no_ack=True) is None
 
 
-# --- What users leave ---
+# --- Leftover objects ---
 
 
 def declare_what_stays(channel: Any) -> None:
-    """Declare and bind, as an application, what outlives it."""
+    """Declare and bind durable objects, as an application might."""
     channel.exchange_declare(EXCHANGE, "topic", durable=True, auto_delete=False)
     channel.exchange_bind(EXCHANGE, "celeryev", "#")
     for name in QUEUES:
@@ -618,7 +618,7 @@ EXCHANGE = "celeryev.'\"\\ ☃>>."
 
 @only_in_test_all
 @pytest.mark.usefixtures("sites")
-def test_what_an_application_leaves_is_told_and_removed(define: Define, control: Control, channel: Callable[..., Any]) -> None:
+def test_leftover_objects_of_an_application_are_reported_and_removed(define: Define, control: Control, channel: Callable[..., Any]) -> None:
     arguments = USERS, {"orders": ["default", "critical"], "other": ["default", "mail.default"]}
 
     def found() -> dict[str, list[str]]:
@@ -628,7 +628,7 @@ def test_what_an_application_leaves_is_told_and_removed(define: Define, control:
     with closing(channel("orders")) as one:
         declare_what_stays(one)
         connection = one.connection
-        # What is in use for the time being, as each worker has it.
+        # A temporary queue that is in use, like a worker's.
         one.queue_bind(own(one), "celeryev", "#")
         sent(one, "celeryev", "x")
         # On a busy machine, a queue counts a message later than it confirms it.
@@ -650,14 +650,14 @@ def test_what_an_application_leaves_is_told_and_removed(define: Define, control:
 
 @only_in_test_all
 @pytest.mark.usefixtures("sites")
-def test_queues_that_an_application_leaves_hold_little_and_not_for_long(control: Control, channel: Callable[..., Any]) -> None:
+def test_leftover_queues_have_a_maximum_length_and_expire(control: Control, channel: Callable[..., Any]) -> None:
     with closing(channel("orders")) as one:
         declare_what_stays(one)
     shown = json.loads(control("list_queues", "--vhost=orders", "name", "policy", "--formatter=json"))
     policies = {queue["name"]: queue["policy"] for queue in shown if queue["name"].startswith("celeryev.")}
     temporary = dict.fromkeys(("celeryev.classic", "celeryev.quorum"), "celery-platform-temporary")
     assert policies == temporary | {"celeryev.stream": "celery-platform-temporary-streams"}
-    # Ten minutes are long.
+    # The test cannot wait ten minutes for the expiry.
     control("set_policy", "--vhost=orders", "--priority=3", "test", "^celeryev[.]", '{"expires": 1000}')
     wait_for("an end", lambda: "celeryev.classic" not in control("list_queues", "--vhost=orders", "name"))
     control("clear_policy", "--vhost=orders", "test")

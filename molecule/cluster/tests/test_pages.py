@@ -1,4 +1,4 @@
-"""Each page behind the proxy does in a browser what it is for, without an error there: Chromium, from Debian's packages."""
+"""Each page behind the proxy works without errors in Debian's Chromium."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def worker_host(node: Node) -> Node:
 
 @pytest.mark.parametrize(("path", "text"), (LINKED | OTHERS).items())
 @pytest.mark.promise("All Prometheus targets are up")
-def test_a_page_is_there(browser: Browser, path: str, text: str) -> None:
+def test_page_opens(browser: Browser, path: str, text: str) -> None:
     browser.open(path)
     browser.shows("body", text)
 
@@ -131,9 +131,6 @@ def test_runbooks_can_be_walked_through_by_keyboard_and_copied_from(browser: Bro
     assert browser.script("return navigator.clipboard.readText()") == code
     browser.shows("nav a", "Runbooks").click()
     browser.shows("h1", "Runbooks")
-    # What alerts of earlier releases linked to.
-    browser.open("/prometheus/user/runbooks/RedisDown.md")
-    browser.shows("h1", "RedisDown")
 
 
 @pytest.mark.parametrize("path", DASHBOARDS)

@@ -320,7 +320,7 @@ class Rabbitmq(Section):
         names = ("ca", "certificate", "key") if self.settings.flag("rabbitmq_tls") else ()
         return ["/etc/rabbitmq/no-definitions.json", *(self.settings.text(f"pki_{name}_file") for name in names)]
 
-    # What the preflight found
+    # The preflight's findings
 
     @derived
     def checked(self) -> dict[str, Any]:

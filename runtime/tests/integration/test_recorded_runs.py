@@ -117,7 +117,7 @@ def test_comparison_waits_for_further_runs_after_a_first_error(shop, start):
         run(shop, 30)
     with start("new", "raises"), ThreadPoolExecutor() as threads:
         run(shop, 1)
-        tested = threads.submit(round_trip, shop, f"--compare={NODE}", status=65)
+        tested = threads.submit(round_trip, shop, f"--compare={NODE}", "--answer", status=65)
         wait_for("the test task", lambda: re.search("ping.* succeeded", shop.log()))
         # Long enough for a comparison that does not wait to have passed.
         wait([tested], timeout=4)
@@ -146,7 +146,7 @@ def test_second_broken_release_is_reported_after_a_rollback(shop, start):
             run(shop, count)
     with start("still broken", "raises"):
         run(shop, 5)
-        assert '"release": "still broken"' in round_trip(shop, f"--compare={NODE}", status=65).stdout
+        assert '"release": "still broken"' in round_trip(shop, f"--compare={NODE}", "--answer", status=65).stdout
 
 
 @on_redis
@@ -181,10 +181,10 @@ def test_release_that_blocks_is_reported(shop, start):
         run(shop, 30)
     with start("new", "blocks", "--pool=threads", "--concurrency=2") as worker:
         send(shop, 50)
-        answer = round_trip(shop, f"--compare={NODE}", "--timeout=4", status=65).stdout.splitlines()[-1]
+        answer = round_trip(shop, f"--compare={NODE}", "--timeout=4", "--answer", status=65).stdout.splitlines()[-1]
         (found,) = findings(shop)
         worker.kill()
-    assert "blocked" in json.loads(answer)["celery-platform"][0]
+    assert "blocked" in json.loads(answer)["celery-platform"]["broken"][0]
     assert found[:2] == ("CeleryTasksFailing", "problem")
     assert found[2].startswith("reset_password blocks since release new: ")
 

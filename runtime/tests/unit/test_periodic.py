@@ -1,4 +1,4 @@
-"""When a periodic entry is overdue, and what the exporter makes of beat's reports."""
+"""Overdue periodic entries, and the exporter's gauges for beat's reports."""
 
 from __future__ import annotations
 

@@ -52,7 +52,7 @@ class Commands(Section):
         if any(connection.is_managed for connection in client.connections) and not application.is_rollback:
             servers = {"broker": client.broker.server, "result-backend": client.backend.server}
             options += ["--broker", *(f"--allow-unchecked={name}" for name, server in servers.items() if server)]
-        # An earlier release may lack the option, and a repair must not depend on the database.
+        # A repair must not depend on the database.
         if settings.switch("celery_app_check_database") and not application.is_rollback and not settings.switch("site_keep_release"):
             options.append("--database")
         if client.broker_url.startswith("amqp"):

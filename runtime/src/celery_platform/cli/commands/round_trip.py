@@ -83,8 +83,6 @@ def round_trip(
         raise click.ClickException(f"Cannot send the test task or read its result: {type(error).__name__}: {cause}") from error
     if answer:
         print_answer({"silent": list(workers) if undefined else missing, "broken": []} | verdict)
-    elif verdict:
-        print_answer(verdict["broken"])
     if undefined:
         from celery_platform._checks.application import missing_tasks_error
 
