@@ -241,9 +241,7 @@ def test_only_managed_obsolete_objects_are_removed(define: Define, control: Cont
 
 
 @only_in_test_all
-def test_obsolete_queue_is_removed_once_it_has_no_tasks(
-    define: Define, control: Control, channel: Callable[..., Any]
-) -> None:
+def test_obsolete_queue_is_removed_once_it_has_no_tasks(define: Define, control: Control, channel: Callable[..., Any]) -> None:
     define(USERS, {"retired": ["default", "old"]})
     fewer = USERS, {"retired": ["default"]}
     with closing(channel("root", "retired")) as one:

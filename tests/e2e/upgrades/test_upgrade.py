@@ -286,7 +286,10 @@ def store_on_call(case, site):
 def check_held_tasks(site, on_call):
     """Check that paused and set-aside tasks still wait, and that they run once they are released."""
     assert list(on_call.pauses) == ["critical"]
-    assert (pauses(site), cli(site, "backlog list")) == (on_call.pauses, on_call.backlog)
+    assert pauses(site) == on_call.pauses
+    # A later version may list more fields.
+    for found, expected in zip(cli(site, "backlog list")["set_aside"], on_call.backlog["set_aside"], strict=True):
+        assert {name: found[name] for name in expected} == expected
     assert site.client("results", on_call.paused + on_call.set_aside) == {}
     cli(site, "resume critical")
     assert_values(finished(site, on_call.paused))
