@@ -6,7 +6,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.def
 from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.definitions.obsolete import obsolete_objects
 
 from celery_platform._beat.report_store import QUEUE
-from celery_platform._legacy.periodic_events import OLD_QUEUE
+from celery_platform._core.layout import OLD_PERIODIC_SUCCESSES as OLD_QUEUE
 
 
 def test_queue_of_successes_is_not_removed_with_other_queues_that_the_application_declared():

@@ -1,16 +1,14 @@
-"""Only the application's broker user can change the state of periodic tasks, and the state of 0.3.0 is carried over."""
+"""Only the application's broker user can change the state of periodic tasks."""
 
 import json
 import time
 
 import pytest
 import redis
-from amqp.exceptions import AccessRefused, NotFound
+from amqp.exceptions import AccessRefused
 from kombu.messaging import Producer
-from kombu.transport import pyamqp
 
 from celery_platform._beat.report_store import QUEUE, FileStore, publish_event
-from celery_platform._legacy.periodic_events import OLD_QUEUE, ReleaseSurvey
 from celery_platform._observability.periodic_channel import EXCHANGE
 from celery_platform._observability.periodic_report import EVENT_FIELD, REPORT_EVENT, SUCCESS_EVENT, Record, Report
 from celery_platform.settings import Settings
@@ -96,44 +94,22 @@ def test_exporter_can_start_before_beat_on_a_managed_rabbitmq(shop):
         wait_for("the report", lambda: publish_event(app, beat, "beat", REPORT_EVENT, report("real")) or overdue(metrics))
 
 
-def file_store(app):
-    store = FileStore(app, Settings(application="shop:app", broker_url="amqp://"))
-    store.load()
-    return store
-
-
 def take(store, connection):
     with store.take_successes((), connection) as found:
         return found
 
 
 @on_rabbitmq
-def test_old_successes_are_read_once_and_monitors_cannot_touch_new_ones(shop, monkeypatch, rabbitmq_log):
-    monkeypatch.setenv("HOME", str(shop.folder))
+def test_monitors_cannot_change_the_queue_of_successes(shop, rabbitmq_log):
+    store = FileStore(Settings(application="shop:app", broker_url="amqp://"))
     app = shop.producer()
     with app.connection_for_write() as connection, connection.clone(userid=permissions.MONITORING) as monitor:
-
-        def succeed_as_before(id):
-            pyamqp.Channel.queue_declare(connection.default_channel, OLD_QUEUE, durable=True, auto_delete=False)
-            pyamqp.Channel.queue_bind(connection.default_channel, OLD_QUEUE, "celeryev", "periodic.succeeded")
-            publish_celery_event(app, connection, SUCCESS_EVENT, json.dumps({id: 1}))
-
-        file_store(app).path.write_text(report("old"))
-        store = file_store(app)
-        with monkeypatch.context() as upgrade:
-            upgrade.setattr(ReleaseSurvey, "has_older_workers", lambda _: True)
-            assert take(store, connection) == {}
-        succeed_as_before("old")
-        assert take(store, connection) == {"old": 1}
-        with pytest.raises(NotFound):
-            connection.default_channel.basic_get(OLD_QUEUE)
-        store.save(Report("file", 1))
-
-        succeed_as_before("forged")
+        assert take(store, connection) == {}
+        publish_celery_event(app, connection, SUCCESS_EVENT, '{"forged": 1}')
         publish_event(app, connection, "worker", SUCCESS_EVENT, '{"new": 2}')
         channel = monitor.default_channel
         for change in (channel.queue_purge, channel.queue_delete, channel.basic_get, lambda name: channel.queue_unbind(name, EXCHANGE)):
             with pytest.raises(AccessRefused):
                 change(QUEUE)
             wait_for("the log entry", rabbitmq_log.denials)
-        assert take(file_store(app), connection) == {"new": 2}
+        assert take(store, connection) == {"new": 2}

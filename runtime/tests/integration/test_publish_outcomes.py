@@ -181,7 +181,7 @@ def test_node_that_timed_out_is_tried_while_the_other_node_refuses(restricted_ra
 def test_beat_report_leaves_a_silent_node(two_nodes, redis_url):
     app, first = two_nodes
     settings = Settings(application="shop:app", broker_url=f"{redis_url}/0")
-    tracker = Tracker(app, settings, store_for(app, settings), "file")
+    tracker = Tracker(app, settings, store_for(settings), "file")
     first.hold(b"silent-node")
     with app.connection_for_write() as connection:
         with pytest.raises(TimeoutError):

@@ -127,7 +127,7 @@ from celery_platform._beat.tracking import Report, Tracker
 from celery_platform.cli.console import read_settings
 from celery_platform.worker import app
 settings = read_settings()
-Tracker(app, settings, store_for(app, settings), "file")._update(Report("file", time.time() - 5000), app.connection_for_write())
+Tracker(app, settings, store_for(settings), "file")._update(Report("file", time.time() - 5000), app.connection_for_write())
 """
 
 

@@ -25,7 +25,6 @@ from celery_platform._brokers import connections
 from celery_platform._core import layout
 from celery_platform._core.constants import RETRY_ONCE
 from celery_platform._core.messages import MALFORMED_ERRORS
-from celery_platform._legacy.periodic_events import QueueTakeover
 from celery_platform._observability.event_validation import read_events
 from celery_platform._observability.periodic_channel import periodic_exchange
 from celery_platform._observability.periodic_report import EVENT_FIELD, SUCCESS_EVENT, Report, parse_successes
@@ -117,9 +116,8 @@ class FileStore(ReportStore):
 
     retention = QUEUE_LIFETIME
 
-    def __init__(self, app: Celery, settings: Settings) -> None:
-        self.app, self.filename = app, f".periodic-{quote(settings.application, safe='')}.json"
-        self._takeover = QueueTakeover(app)
+    def __init__(self, settings: Settings) -> None:
+        self.filename = f".periodic-{quote(settings.application, safe='')}.json"
 
     @property
     def path(self) -> Path:
@@ -127,15 +125,13 @@ class FileStore(ReportStore):
         return Path.home() / self.filename
 
     def _read(self) -> bytes | None:
-        text = self.path.read_bytes() if self.path.exists() else None
-        self._takeover.read_marker(text)
-        return text
+        return self.path.read_bytes() if self.path.exists() else None
 
     def save(self, report: Report) -> None:
         """Replace the file atomically."""
         draft = self.path.with_suffix(".new")
         with open(os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w", encoding="utf-8") as file:
-            json.dump(asdict(report) | self._takeover.marker(), file)
+            json.dump(asdict(report), file)
             file.flush()
             os.fsync(file.fileno())
         draft.replace(self.path)
@@ -147,12 +143,10 @@ class FileStore(ReportStore):
     @contextlib.contextmanager
     def take_successes(self, ids: Collection[str], connection: Connection) -> Iterator[dict[str, float]]:
         """Read the queue, and acknowledge its messages after the block."""
-        channel = self._declare(connection)
-        with self._takeover.messages(channel, _fetch, MAX_MESSAGES) as taken_over:
-            messages = taken_over + _fetch(channel, QUEUE)
-            yield _successes_in(messages)
-            for message in messages:
-                message.ack()
+        messages = _fetch(self._declare(connection))
+        yield _successes_in(messages)
+        for message in messages:
+            message.ack()
 
     def _declare(self, connection: Connection) -> Any:
         channel: Any = connection.default_channel
@@ -164,9 +158,9 @@ class FileStore(ReportStore):
         return channel
 
 
-def _fetch(channel: Any, queue: str) -> list[Any]:
+def _fetch(channel: Any) -> list[Any]:
     messages: list[Any] = []
-    while len(messages) < MAX_MESSAGES and (raw := channel.basic_get(queue)):
+    while len(messages) < MAX_MESSAGES and (raw := channel.basic_get(QUEUE)):
         messages.append(channel.message_to_python(raw))
     return messages
 
@@ -183,11 +177,11 @@ def _successes_in(messages: list[Any]) -> dict[str, float]:
     return found
 
 
-def store_for(app: Celery, settings: Settings) -> ReportStore | None:
+def store_for(settings: Settings) -> ReportStore | None:
     """Return the deployment's store, or None if it has neither Redis nor RabbitMQ. No connection is opened."""
     if settings.redis_store:
         return RedisStore(connections.state_client(settings, *settings.redis_store, TIMEOUT), settings.key_prefix)
-    return FileStore(app, settings) if settings.uses_rabbitmq else None
+    return FileStore(settings) if settings.uses_rabbitmq else None
 
 
 def publish_event(app: Celery, connection: Connection, hostname: str, kind: str, text: str) -> None:

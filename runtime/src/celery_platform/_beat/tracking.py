@@ -215,6 +215,6 @@ def _tracking_mixin(app: Celery, settings: Settings, store: ReportStore) -> type
 
 def install(app: Celery, settings: Settings) -> None:
     """Make an application's beat report on its entries, and its workers report their successes."""
-    if store := store_for(app, settings):
+    if store := store_for(settings):
         scheduler_mixins.add(app, _tracking_mixin(app, settings, store))
         successes.install(app, store)

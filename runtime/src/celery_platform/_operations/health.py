@@ -37,7 +37,7 @@ def read_health(app: Celery, settings: Settings) -> dict[str, dict[str, Any]]:
 
 
 def _schedule(app: Celery, settings: Settings) -> dict[str, Any]:
-    store, now = store_for(app, settings), time.time()
+    store, now = store_for(settings), time.time()
     report = store.load() if store else None
     records = report.with_successes(store.peek_successes(report.records), now).records.values() if store and report else ()
     if report is None or now - report.time > REPORT_AGE:

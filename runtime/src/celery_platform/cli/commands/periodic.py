@@ -85,7 +85,7 @@ def run(name: str, dry_run: bool, as_json: bool) -> None:
 def _read_report(app: Celery, settings: Settings) -> Report:
     from celery_platform._beat.report_store import store_for
 
-    store = store_for(app, settings)
+    store = store_for(settings)
     report = store.load() if store else None
     if store is None or report is None:
         where = "" if settings.redis_store else " Without Redis, this command works only on the beat host."
