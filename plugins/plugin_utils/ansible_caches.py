@@ -1,17 +1,14 @@
-"""The patches of ansible-core that spare it repeated compiling, packing and searching. `ansible_patches` applies them."""
+"""The patches of ansible-core that spare it repeated compiling and searching. `ansible_patches` applies them."""
 
 from __future__ import annotations
 
 import functools
-import os
 from collections.abc import Callable
-from contextlib import suppress
 from pathlib import Path
 from types import CodeType
 from typing import Any
 
 import jinja2
-from ansible import constants
 from jinja2 import nodes
 from jinja2.environment import TemplateExpression
 from jinja2.parser import Parser
@@ -95,38 +92,6 @@ def _assignment(environment: Any, source: str) -> nodes.Template:
     if not parser.stream.eos:
         parser.fail("The expression has trailing text")
     return nodes.Template([nodes.Assign(nodes.Name("result", "store"), expression, lineno=1)], lineno=1)
-
-
-def cache_payloads() -> None:
-    """Keep the packed code of the collection's and of Ansible's modules, which Ansible packs again in each run. It has no arguments."""
-    from ansible.executor import module_common
-    from ansible.plugins.loader import module_utils_loader
-
-    original = module_common._find_module_utils
-
-    def find_module_utils(*arguments: Any, **options: Any) -> Any:
-        if arguments or not options.keys() >= {"module_path", "module_compression", "b_module_data"}:
-            return original(*arguments, **options)
-        name = ""
-        with suppress(ValueError):
-            name = module_common._get_ansible_module_fqn(options["module_path"])
-        packed = Path(constants.DEFAULT_LOCAL_TMP, "ansiballz_cache", f"{name}-{options['module_compression']}-none")
-        # Another collection's module may import from anywhere.
-        if not (name.startswith((PACKAGE, "ansible.modules.")) and runs_own_task()) or packed.exists():
-            return original(**options)
-        utilities = ROOT / "plugins/module_utils", module_common._MODULE_UTILS_PATH, *module_utils_loader._get_paths(subdirs=False)
-        key = packed.name, options["b_module_data"], disk_cache.state_of(*utilities)
-        if stored := disk_cache.read(key):
-            packed.parent.mkdir(exist_ok=True)
-            (draft := packed.with_name(f"{os.getpid()}.draft")).write_bytes(stored)
-            draft.replace(packed)
-        try:
-            return original(**options)
-        finally:
-            if not stored and packed.exists():
-                disk_cache.write(key, packed.read_bytes())
-
-    module_common._find_module_utils = find_module_utils
 
 
 def cache_variables() -> None:

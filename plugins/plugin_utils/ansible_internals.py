@@ -100,14 +100,6 @@ COMPILED_TEMPLATES = Feature(
         *_names(_JINJA, "_TemplateCompileContext.current(optional, ...)", "_TemplateCompileContext.escape_backslashes"),
     ),
 )
-PACKED_MODULES = Feature(
-    "Keeps the packed code of modules",
-    _SLOWER,
-    (
-        *_names("executor.module_common", "_find_module_utils", "_get_ansible_module_fqn(module_path, ...)", "_MODULE_UTILS_PATH"),
-        *_names("plugins.loader", "PluginLoader._get_paths(subdirs, ...)"),
-    ),
-)
 HOST_VARIABLES = Feature(
     "Shortens the lookup of a host's variables",
     _SLOWER,

@@ -44,7 +44,6 @@ def apply() -> bool:
         ansible_internals.RENDERED_VARIABLES: _cache_rendered_variables,
         ansible_internals.COMPILED_IMPORTS: ansible_caches.cache_imports,
         ansible_internals.COMPILED_TEMPLATES: ansible_caches.cache_templates,
-        ansible_internals.PACKED_MODULES: ansible_caches.cache_payloads,
         ansible_internals.HOST_VARIABLES: ansible_caches.cache_variables,
         ansible_internals.HIDDEN_SOURCE: _hide_source_of_variables,
     }

@@ -1,4 +1,4 @@
-"""Keeps compiled and packed code from one run to the next. It must never be given text from an inventory.
+"""Keeps compiled code from one run to the next. It must never be given text from an inventory.
 
 An entry's key describes everything that its value depends on, so no entry becomes outdated. Any file may be missing or corrupt.
 """
@@ -72,7 +72,7 @@ def code(key: object, compile_: Callable[[], CodeType]) -> CodeType:
 
 
 @functools.cache
-def state_of(*directories: str | Path) -> str:
-    """Return a text that changes with any Python file below these directories. A file's change time cannot be set back."""
-    files = sorted(f"{top}/{name}" for root in directories for top, _, names in os.walk(root) for name in names if name.endswith(".py"))
+def state_of(root: Path) -> str:
+    """Return a text that changes with any Python file below a directory. A file's change time cannot be set back."""
+    files = sorted(f"{top}/{name}" for top, _, names in os.walk(root) for name in names if name.endswith(".py"))
     return _name([(file, (found := os.stat(file)).st_ctime_ns, found.st_size) for file in files if os.path.exists(file)])

@@ -13,7 +13,7 @@ author: Celery Platform
 short_description: Speed up playbook runs
 description:
   - It sets no variables, and changes no result. It stops Ansible from copying the strings in a role's variables for every play, from
-    recompiling a template at each reference, and from compiling and packing the collection's code in each run.
+    recompiling a template at each reference, and from compiling the collection's code in each run.
   - It applies only to the tested versions of ansible-core. Set the environment variable C(CELERY_PLATFORM_PATCH_ANSIBLE=no) to turn it off.
   - The collection's playbooks and roles load it. You do not need to enable it.
 """

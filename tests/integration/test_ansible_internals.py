@@ -21,7 +21,7 @@ WARNING = "has changed internals that Celery Platform uses"
 #: At least one name of each feature, except for the worker's `_task`, which action plugins have too.
 RENAMED = (
     *("Origin", "SourceContext", "_AnsibleTaggedStr", "_flatten_and_lazify_vars", "_source_code_path", "_TemplateCompileContext"),
-    *("_get_ansible_module_fqn", "module_response_deepcopy", "_build_command", "_BuiltModule", "_play_prereqs", "_ANSIBLE_PROFILE"),
+    *("module_response_deepcopy", "_build_command", "_BuiltModule", "_play_prereqs", "_ANSIBLE_PROFILE"),
 )
 #: Private names of the standard library.
 STANDARD = {"_exit", "_replace", "_asdict", "_fields", "_run_exitfuncs"}

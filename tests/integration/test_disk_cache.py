@@ -3,7 +3,6 @@
 import os
 import shutil
 import subprocess
-import sys
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import disk_cache
@@ -16,18 +15,11 @@ PLAYBOOK = """
   gather_facts: false
   tasks:
     - ansible.builtin.import_role: {name: celery_platform.stack.sample}
-    - {celery_platform.stack.sample: {}, register: answer, when: password != ''}
-    - ansible.builtin.debug: {msg: "<{{ answer.msg }} {{ from_role }} {{ 0 | celery_platform.stack.sample }} {{ password }}>"}
-"""
-MODULE = """
-from ansible.module_utils.basic import AnsibleModule
-from ..module_utils.sample import WORD
-AnsibleModule({}).exit_json(msg=f"module-old {WORD}")
+    - ansible.builtin.debug: {msg: "<{{ from_role }} {{ 0 | celery_platform.stack.sample }} {{ password }}>"}
+      when: password != ''
 """
 FILES = {
     "playbooks/sample.yml": PLAYBOOK,
-    "plugins/modules/sample.py": MODULE,
-    "plugins/module_utils/sample.py": "WORD = 'utility-old'",
     "plugins/plugin_utils/sample.py": "def sample(_): return 'filter-old'",
     "roles/sample/tasks/main.yml": """- ansible.builtin.set_fact: {from_role: "{{ 'role-old' }}"}""",
     "hosts.yml": """all: {hosts: {local: {ansible_connection: local, password: "{{ 'inventory-old' }}"}}}""",
@@ -42,7 +34,7 @@ def test_edits_take_effect_and_no_inventory_text_is_stored(tmp_path):
         (tmp_path / name).write_text(text)
     with (tmp_path / "plugins/plugin_utils/filters.py").open("a") as table:
         table.write("from .sample import sample\nFILTERS['sample'] = sample\n")
-    environment = {"PATH": os.environ["PATH"], "HOME": str(tmp_path), "LANG": "C.UTF-8", "ANSIBLE_PYTHON_INTERPRETER": sys.executable}
+    environment = {"PATH": os.environ["PATH"], "HOME": str(tmp_path), "LANG": "C.UTF-8"}
 
     def shown():
         command = ["ansible-playbook", "-i", "hosts.yml", "playbooks/sample.yml"]
@@ -57,18 +49,17 @@ def test_edits_take_effect_and_no_inventory_text_is_stored(tmp_path):
             # An unpacked archive can have the same sizes and times as the files that it replaces.
             os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
 
-    assert shown() == "module-old utility-old role-old filter-old inventory-old"
+    assert shown() == "role-old filter-old inventory-old"
     entries = list(tmp_path.glob(".ansible/celery-platform-cache-*/*"))
     stored = b"".join(entry.read_bytes() for entry in entries)
-    assert [word in stored for word in (b"role-old", b"filter-old", b"_CachedModule", b"inventory-old")] == [True, True, True, False]
+    assert [word in stored for word in (b"role-old", b"filter-old", b"inventory-old")] == [True, True, False]
 
-    edit("plugins/module_utils/sample.py", "roles/sample/tasks/main.yml", "plugins/plugin_utils/sample.py", "hosts.yml")
-    assert shown() == "module-old utility-new role-new filter-new inventory-new"
+    edit("roles/sample/tasks/main.yml", "plugins/plugin_utils/sample.py", "hosts.yml")
+    assert shown() == "role-new filter-new inventory-new"
 
-    edit("plugins/modules/sample.py")
     for entry in entries:
         entry.write_bytes(entry.read_bytes()[:-5])
-    assert shown() == "module-new utility-new role-new filter-new inventory-new"
+    assert shown() == "role-new filter-new inventory-new"
 
 
 @pytest.fixture
