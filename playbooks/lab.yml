@@ -23,8 +23,6 @@
           which requires root on a Debian machine. To deploy to your own hosts instead, run: celery-stack init --directory inventories/shop
       when: lookup('ansible.builtin.pipe', 'command -v apt-get >/dev/null && id -u || echo none') != '0'
 
-# A mistake in the settings is told before the minute that the hosts take to start. What only a host can tell is judged later,
-# by site.yml.
 - name: Create missing lab secrets
   import_playbook: operations/generate_secrets.yml
   when:
@@ -49,19 +47,21 @@
         - lab_state | default('started') == 'started'
         - __vault is file
 
-    # In place of the one that Podman will give to the host: nobody's (RFC 5737).
+    # Podman has yet to assign the real address. This range is reserved for documentation (RFC 5737).
     - name: Configure a placeholder address
       ansible.builtin.set_fact:
         ansible_host: 192.0.2.{{ lab_host_number }}
+        __lab_is_new_host: true
       when: hostvars[inventory_hostname].ansible_host is not defined
 
+# New hosts take a minute to start, so invalid settings are reported first. site.yml checks all settings in any case.
 - name: Check the settings that do not depend on the hosts
   import_playbook: preflight.yml
   vars:
     check_settings_without_hosts: true
   when:
-    - groups['lab'] | default([]) | length > 0
     - lab_state | default('started') == 'started'
+    - groups['lab'] | default([]) | map('extract', hostvars) | selectattr('__lab_is_new_host', 'defined') | length > 0
 
 - name: Start or stop the lab hosts
   hosts: "{{ 'localhost' if groups.lab | default([]) or lab_state | default('started') != 'started' else '!all' }}"

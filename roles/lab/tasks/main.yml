@@ -40,16 +40,30 @@
     - lab_state != 'absent'
     - __lab_hosts | length > 0
   block:
-    - name: Check that this machine can create namespaces
-      ansible.builtin.include_tasks: require.yml
+    - name: Read the running hosts
+      ansible.builtin.command:
+        argv: [podman, ps, --filter=status=running, "--format={{ '{{.Names}}' }}"]
+      register: __lab_running
+      changed_when: false
+      # Podman may not be installed yet.
+      failed_when: false
+      check_mode: false
+    # These steps take most of the role's time, and a lab that already runs needs none of them.
+    - name: Prepare this machine
+      when: __lab_not_running | length > 0 or __lab_files is not directory
       vars:
-        __lab_probe: [unshare, --mount, --net, "true"]
-    - name: Install the lab prerequisites
-      ansible.builtin.include_tasks: install.yml
-    - name: Read this machine's container capabilities
-      ansible.builtin.include_tasks: detect.yml
-    - name: Create the host image
-      ansible.builtin.include_tasks: image.yml
+        __lab_not_running: "{{ __lab_hosts | map('regex_replace', '^', __lab_name ~ '-') | reject('in', __lab_running.stdout_lines) }}"
+      block:
+        - name: Check that this machine can create namespaces
+          ansible.builtin.include_tasks: require.yml
+          vars:
+            __lab_probe: [unshare, --mount, --net, "true"]
+        - name: Install the lab prerequisites
+          ansible.builtin.include_tasks: install.yml
+        - name: Read this machine's container capabilities
+          ansible.builtin.include_tasks: detect.yml
+        - name: Create the host image
+          ansible.builtin.include_tasks: image.yml
     - name: Start the hosts
       ansible.builtin.include_tasks: start.yml
     - name: Configure access to the hosts
