@@ -36,6 +36,8 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 
+from ..module_utils.host.private_environment import without_secrets
+
 
 def implementation(name: str) -> ModuleType:
     """Return the code of a probe. Raises KeyError if there is no such probe."""
@@ -72,19 +74,6 @@ def secrets_in(specification: Mapping[str, Any], arguments: Any) -> Iterator[str
             yield from [str(item)] if option.get("no_log") else secrets_in(option.get("options", {}), item)
 
 
-def without(value: Any, secrets: set[str]) -> Any:
-    """Return a result with the secrets masked in all its texts."""
-    if isinstance(value, Mapping):
-        return {key: without(item, secrets) for key, item in value.items()}
-    if isinstance(value, list | tuple | set):
-        return [without(item, secrets) for item in value]
-    if isinstance(value, str):
-        # One secret may contain another.
-        for secret in sorted(secrets, key=len, reverse=True):
-            value = value.replace(secret, "*" * 8)
-    return value
-
-
 def main() -> None:
     """Run the module."""
     module = AnsibleModule({"probes": {"type": "str", "required": True, "no_log": True}}, supports_check_mode=True)
@@ -97,10 +86,10 @@ def main() -> None:
         secrets = set(secrets_in(probe.ARGUMENTS, checked.validated_parameters))
         module.params, module.no_log_values = checked.validated_parameters, masked | secrets
         if not checked.error_messages:
-            found[name] = without(probe.probe(module), secrets)
+            found[name] = without_secrets(probe.probe(module), secrets)
         elif "unable to convert to" in checked.errors.msg:
             # A setting has the wrong type, which `check_settings` reports with its file.
-            unmade[name] = without(checked.errors.msg, secrets)
+            unmade[name] = without_secrets(checked.errors.msg, secrets)
         else:
             module.fail_json(msg=f"{call['module']}: {checked.errors.msg}")
     # A short password must not mask parts of other probes' results, such as paths.

@@ -60,7 +60,7 @@ options:
     elements: str
     default: []
   environment:
-    description: Environment variables for pip and its subprocesses. Their values never appear in the result.
+    description: Environment variables for pip and its subprocesses. Secrets among their values never appear in the result.
     type: dict
     default: {}
   note:
@@ -98,9 +98,10 @@ import traceback
 from collections.abc import Callable
 from pathlib import Path
 
-from ansible.module_utils.basic import AnsibleModule, missing_required_lib
+from ansible.module_utils.basic import missing_required_lib
 
-from ..module_utils.host.private_environment import take_environment
+from ..module_utils.host.private_environment import secret_values, take_environment, without_secrets
+from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.releases.failed_builds import record_failure
 
 try:
@@ -162,7 +163,7 @@ def copy_privately(source: Path, target: Path) -> None:
 
 def main() -> None:
     """Run the module."""
-    module = AnsibleModule(
+    module = UnloggedModule(
         argument_spec={
             "path": {"type": "path", "required": True},
             "archive": {"type": "path", "required": True},
@@ -174,7 +175,7 @@ def main() -> None:
             "uv": {"type": "str", "default": ""},
             "controller_uv": {"type": "dict"},
             "packages": {"type": "list", "elements": "str", "default": []},
-            "environment": {"type": "dict", "default": {}, "no_log": True},
+            "environment": {"type": "dict", "default": {}},
             "link": {"type": "path"},
         },
         supports_check_mode=True,
@@ -182,6 +183,11 @@ def main() -> None:
     if MISSING:
         module.fail_json(msg=missing_required_lib("packaging"), exception=MISSING)
     environment = take_environment(module)
+    secrets = secret_values(environment)
+
+    def warn(warning: str) -> None:
+        module.warn(without_secrets(warning, secrets))
+
     path, link = Path(module.params["path"]), module.params["link"]
     changed = not (path / ".complete").exists()
     result = {"path": str(path)}
@@ -192,9 +198,9 @@ def main() -> None:
             options = {name: module.params[name] for name in ("packages", "python", "uv", "group", "mode", "note")}
             if options["uv"] == "auto":
                 options |= {"uv": "", "managed_uv": ManagedUv(**module.params["controller_uv"] or {})}
-                options["explain_pip"] = lambda reason: result.update(pip_reason=reason)
-            for warning in build(path, Path(module.params["archive"]), environment=environment, warn=module.warn, **options):
-                module.warn(warning)
+                options["explain_pip"] = lambda reason: result.update(pip_reason=without_secrets(reason, secrets))
+            for warning in build(path, Path(module.params["archive"]), environment=environment, warn=warn, **options):
+                warn(warning)
         if link:
             changed |= choose(path, Path(link), module.check_mode, module.warn)
     except UploadNeeded:
@@ -203,7 +209,8 @@ def main() -> None:
         # Releases that a link selects have no history.
         if not link:
             record_failure(path, without_logins(module.params["note"]))
-        module.fail_json(msg=f"Cannot build the release. The running services were not changed. Cause: {error}")
+        cause = without_secrets(str(error), secrets)
+        module.fail_json(msg=f"Cannot build the release. The running services were not changed. Cause: {cause}")
     module.exit_json(changed=changed, **result)
 
 

@@ -219,7 +219,7 @@ def test_pip_has_the_environment_that_is_given(site: Site, monkeypatch: pytest.M
     assert site.version("queue") == "5.5"
 
 
-def test_what_pip_is_given_is_in_no_result(tmp_path: Path) -> None:
+def test_only_the_secrets_of_the_build_environment_are_masked(tmp_path: Path) -> None:
     (tmp_path / "archive").write_text("not one")
     name = "0123456789ab-py3.13"
     login = "https://robot:tok3n@example.org/simple"
@@ -230,6 +230,7 @@ def test_what_pip_is_given_is_in_no_result(tmp_path: Path) -> None:
     ansible = [Path(sys.executable).with_name("ansible"), "localhost", "-i", "localhost,", "-c", "local", "-vvv"]
     more = ["-e", f"ansible_python_interpreter={sys.executable}", "-m", "celery_build", "-a", json.dumps(arguments)]
     environment = os.environ | {"ANSIBLE_CONFIG": str(REPOSITORY / "ansible.cfg")}
+    environment["ANSIBLE_INJECT_INVOCATION"] = "true"
 
     told = subprocess.run([*ansible, *more], env=environment, capture_output=True, text=True, check=False)
     assert "Cannot build the release. The running services were not changed" in told.stdout

@@ -238,6 +238,29 @@ def test_session_serves_several_threads_and_reconnects(site):
     assert site.outcomes().count("succeeded") == 5
 
 
+# The error names the cookie's file, whose path is also the cookie.
+FAILING_PROBE = """
+import json, os
+from ansible_collections.celery_platform.stack.celery_stack import direct, project, runner
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.fleet import Call
+
+session = direct.session(runner.Request(None, project.Site("hosts.yml", ())))
+session.run("history")
+probe = {"module": "rabbitmq_info", "arguments": {"node": "rabbit@localhost", "cookie": os.getcwd(), "cookie_file": os.getcwd()}}
+print(session.stream("a", Call("_probes", {"probes": json.dumps({"node": probe})}, is_module=True), print).result(60))
+"""
+
+
+def test_secret_argument_of_a_module_is_masked_in_its_result(site):
+    environment = site.environment | {"PYTHONPATH": str(REPOSITORY / "collections")}
+    command = [sys.executable, "-c", FAILING_PROBE]
+
+    output = subprocess.check_output(command, cwd=site.folder, env=environment, stdin=subprocess.DEVNULL, text=True, timeout=300)
+
+    assert "Cannot read the Erlang cookie" in output
+    assert str(site.folder) not in output
+
+
 @pytest.mark.parametrize("entries", [0, pytest.param(1, marks=slow)])
 def test_status_without_a_beat_host_reports_only_an_unsent_schedule(site, entries):
     answer = {"queues": [], "dead_letters": 0, "health": {"schedule": {"entries": entries, "report_age": None}}}

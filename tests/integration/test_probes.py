@@ -43,8 +43,11 @@ def test_secrets_are_found_in_nested_options():
 
 def test_secret_is_not_in_the_result_of_a_failure(tmp_path):
     output = run(node=("rabbitmq_info", {"node": "rabbit@localhost", "cookie": "the-cookie", "cookie_file": str(tmp_path)}))
-    assert "Cannot read the Erlang cookie" in json.loads(output)["msg"]
-    assert "the-cookie" not in output
+    result = json.loads(output)
+    # The controller removes this list, and masks its values.
+    assert "the-cookie" in result.pop("_ansible_new_secrets")
+    assert "Cannot read the Erlang cookie" in result["msg"]
+    assert "the-cookie" not in str(result)
 
 
 def test_argument_of_the_wrong_type_does_not_stop_other_probes():

@@ -1,5 +1,6 @@
 """`celery-stack variables` and `vault` on a lab's inventory."""
 
+import base64
 import json
 import re
 import shutil
@@ -98,9 +99,11 @@ def test_ansible_reads_a_secret_that_was_encrypted_inline(stack, tmp_path):
     assert "API_KEY: set, encrypted" in stack("variables set API_KEY --vault-id right", stdin="hunter2 {{ 7 * 7 }}")
 
     assert not any("hunter2" in file.read_text() for file in tmp_path.rglob("*.yml"))
-    debug = ["adhoc", "-i", "shop", "one", "--vault-id", "right", "-m", "debug", "-a", "msg={{ celery_app_secret_environment | to_json }}"]
+    # Ansible masks the values of a vault in its output.
+    message = "msg={{ celery_app_secret_environment.API_KEY | b64encode }}"
+    debug = ["adhoc", "-i", "shop", "one", "--vault-id", "right", "-m", "debug", "-a", message]
     shown = subprocess.check_output([sys.executable, "-m", "ansible", *debug], cwd=tmp_path, text=True, stdin=subprocess.DEVNULL)
-    assert "hunter2 {{ 7 * 7 }}" in shown
+    assert base64.b64encode(b"hunter2 {{ 7 * 7 }}").decode() in shown
 
 
 def test_new_vault_never_hides_a_variable_file(stack, tmp_path):

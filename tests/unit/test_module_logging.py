@@ -17,7 +17,7 @@ def has_nested_secret(spec):
 def test_modules_with_nested_secrets_are_unlogged():
     names = [path.stem for path in REPOSITORY.glob("plugins/modules/*.py") if "def main(" in path.read_text()]
     definitions = {name: module_definition(name) for name in names}
-    sensitive = {name for name, (_, spec) in definitions.items() if has_nested_secret(spec)} | {"_secret_history"}
+    sensitive = {name for name, (_, spec) in definitions.items() if has_nested_secret(spec)} | {"_secret_history", "celery_build"}
 
     assert {name for name, (kind, _) in definitions.items() if kind is UnloggedModule} == sensitive
 

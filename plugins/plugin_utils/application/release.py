@@ -9,9 +9,8 @@ from pathlib import Path
 from typing import Any
 
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
-from ansible.module_utils.common.parameters import remove_values
 
-from ...module_utils.host.private_environment import as_variables, secret_values
+from ...module_utils.host.private_environment import as_variables, secret_values, without_secrets
 from ...module_utils.sources.copies import prepare_copy
 from ...module_utils.sources.dependencies import Package
 from ...module_utils.sources.packing import PackingError, Request, pack_release
@@ -25,8 +24,9 @@ ARGUMENTS: dict[str, dict[str, Any]] = {
     **{name: {"type": "list", "elements": "str", "default": []} for name in LISTS},
     "private": {"type": "list", "elements": "path", "default": []},
     "install": {"type": "bool", "default": True},
-    "environment": {"type": "dict", "default": {}, "no_log": True},
-    "repository": {"type": "str", "default": "", "no_log": True},
+    # `pack` masks the secrets in these two. With `no_log`, Ansible would mask every value in all later output, even a 1.
+    "environment": {"type": "dict", "default": {}},
+    "repository": {"type": "str", "default": ""},
     "version": {"type": "str", "default": "HEAD"},
     "package": {
         "type": "dict",
@@ -58,7 +58,7 @@ def pack(arguments: Mapping[str, Any], *, check_mode: bool = False) -> dict[str,
         result = {"failed": True, "msg": str(error)}
     if warnings:
         result["warnings"] = warnings
-    return dict(remove_values(result, secret_values({**options["environment"], "repository": request.repository})))
+    return dict(without_secrets(result, secret_values({**options["environment"], "repository": request.repository})))
 
 
 def _request(options: Mapping[str, Any]) -> Request:

@@ -17,6 +17,7 @@ from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import Any
 
+from ...module_utils.host.private_environment import without_secrets
 from ...module_utils.remote import agent
 from ..operations.fleet import Call, Result, outage
 from . import sources, sudo
@@ -153,7 +154,11 @@ class Connection:
         with self._lock:
             running = self._running.get(id_) if "event" in message else self._running.pop(id_, None)
         if running and "event" not in message:
-            running.set_result(message.get("result", {"failed": True, "msg": "The process was killed, so its outcome is unknown."}))
+            result = message.get("result", {"failed": True, "msg": "The process was killed, so its outcome is unknown."})
+            # Since ansible-core 2.22, a module lists its secrets and leaves the masking to the controller.
+            if isinstance(result, dict) and (secrets := result.pop("_ansible_new_secrets", None)):
+                result = without_secrets(result, secrets)
+            running.set_result(result)
         elif running and running.listener:
             running.listener(message["event"])
 
