@@ -1,4 +1,4 @@
-"""What a role says of itself in three places must agree: defaults, argument specs, README."""
+"""The structure of the roles, and the agreement of their defaults, argument specs and READMEs."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.deploy
 from support import REPOSITORY
 
 ROLES = sorted(path.name for path in (REPOSITORY / "roles").iterdir())
-#: Those that no other needs to know of, or that know all others.
+#: Roles whose defaults are not shared with the other roles.
 APART = {"site", "common", "lab"}
 JINJA_FILES = [path for folder in ("playbooks", "roles") for path in (REPOSITORY / folder).rglob("*") if path.suffix in (".yml", ".j2")]
 
@@ -40,7 +40,7 @@ def test_defaults_and_argument_specs_agree(role: str) -> None:
     assert set(defaults) - set(options) == set()
     documented = {name: option["default"] for name, option in options.items() if "default" in option}
     assert {name: defaults.get(name) for name in documented} == documented
-    # What has no default in the specs is required, at least where something is made of it, computed, or left to others if unset.
+    # An option without a documented default is computed, null, required, or required only by a certain feature.
     for name in set(options) - set(documented):
         if name in defaults:
             assert defaults[name] is None or "{{" in str(defaults[name]), f"{name} has a plain default that the specs do not name"
@@ -66,7 +66,7 @@ def test_defaults_and_argument_specs_agree(role: str) -> None:
 
 
 @pytest.mark.parametrize("role", ROLES)
-def test_the_readme_is_what_make_docs_writes(role: str, tmp_path: Path) -> None:
+def test_readme_is_up_to_date(role: str, tmp_path: Path) -> None:
     copy = tmp_path / role
     shutil.copytree(REPOSITORY / "roles" / role, copy)
     aar_doc(["--output-template", str(REPOSITORY / "scripts/role-variables.md.j2"), str(copy), "markdown"], standalone_mode=False)
@@ -96,7 +96,7 @@ def test_tasks_name_their_templates(role: str) -> None:
     assert {path.name for path in templates} - set(re.findall(r"[\w.-]+\.j2", tasks + " ".join(includes))) == set()
 
 
-def test_the_runtimes_settings_are_what_make_docs_writes() -> None:
+def test_runtime_settings_tables_are_up_to_date() -> None:
     written = runpy.run_path(str(REPOSITORY / "scripts/runtime_settings.py"))
 
     for page, table in written["TABLES"].items():
@@ -129,7 +129,7 @@ def test_setting_links_to_the_file_where_it_acts(monkeypatch, role, name, file):
     assert f"{file})" in links if file else links == ""
 
 
-def test_the_page_of_all_settings_is_what_make_docs_writes(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_settings_page_is_up_to_date(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.syspath_prepend(REPOSITORY / "scripts")
     page = runpy.run_path(str(REPOSITORY / "scripts/all_settings.py"))["page"]()
 
@@ -148,7 +148,7 @@ def test_every_role_knows_the_defaults_of_all_others() -> None:
         assert yaml.safe_load((REPOSITORY / "roles" / role / "meta/main.yml").read_text())["dependencies"] == [
             "celery_platform.stack.site"
         ], role
-    # These two are of no host.
+    # compose and image do not run on a host.
     assert set(site.ROLES) == set(ROLES) - APART - {"compose", "image"}
 
 
@@ -163,7 +163,7 @@ def test_vars_hold_mostly_constants_and_no_links() -> None:
 
 
 def test_a_role_reads_no_internal_variable_of_another() -> None:
-    """What several roles read stands in roles/site; roles/common is made to be used by others."""
+    """Shared variables belong in roles/site. roles/common is exempt, because it exists for the other roles."""
     folder = REPOSITORY / "roles"
     files = {role: [path for path in (folder / role).rglob("*") if path.is_file() and not path.is_symlink()] for role in ROLES}
     owner = {
@@ -186,7 +186,7 @@ def test_a_role_reads_no_internal_variable_of_another() -> None:
 
 
 def test_lists_of_the_inventory_keep_their_order() -> None:
-    """Ansible's filters for sets give another order in each run: what is made of them would differ, or choose another host."""
+    """Ansible's set filters return a different order in each run, which would change files or select another host."""
     unordered = re.compile(r"\|\s*(intersect|difference|union|symmetric_difference)\b")
 
     assert len(JINJA_FILES) > 100
@@ -194,15 +194,15 @@ def test_lists_of_the_inventory_keep_their_order() -> None:
 
 
 def test_no_jinja_expression_is_longer_than_two_lines() -> None:
-    """A longer one is a filter, or has parts that deserve names. Mappings with a line for each key, such as the sandbox, are data."""
+    """A longer expression belongs in a filter, or needs named parts. Mappings with a line for each key, such as the sandbox, are data."""
     found = [(path, text) for path in JINJA_FILES for text in re.findall(r"\{\{.*?\}\}|\{%.*?%\}", path.read_text(), re.DOTALL)]
 
     assert [f"{path}: {text}" for path, text in found if text.count("\n") > 1 and not text.splitlines()[0].endswith(" {")] == []
 
 
 @pytest.mark.parametrize("role", [role for role in ROLES if (REPOSITORY / "roles" / role / "meta/rules.yml").exists()])
-def test_rules_of_lists_and_mappings_say_what_is_wrong_in_them(role: str) -> None:
-    """As a whole these are not shown, since they may hold secrets."""
+def test_rules_for_lists_and_mappings_name_the_invalid_entry(role: str) -> None:
+    """An error message never shows a whole list or mapping, which may hold secrets."""
     specs = [yaml.safe_load(path.read_text())["argument_specs"] for path in (REPOSITORY / "roles").glob("*/meta/argument_specs.yml")]
     options = {name: option for spec in specs for entry in spec.values() for name, option in entry.get("options", {}).items()}
     rules = yaml.safe_load((REPOSITORY / "roles" / role / "meta/rules.yml").read_text())["rules"]
@@ -211,3 +211,24 @@ def test_rules_of_lists_and_mappings_say_what_is_wrong_in_them(role: str) -> Non
     ]
 
     assert [rule for rule in silent if rule["that"] != f"{rule['variable']} | length > 0"] == []
+
+
+def test_roles_begin_with_the_shared_entry_and_pass_their_own_name() -> None:
+    # The entry task runs the role packages. exporters needs an entry task that site.yml does not skip.
+    for role in set(site.ROLES) - {"packages", "exporters"}:
+        tasks = yaml.safe_load((REPOSITORY / "roles" / role / "tasks/main.yml").read_text())
+
+        assert tasks[0].get("ansible.builtin.import_tasks") == "../../common/tasks/enter.yml", role
+        assert {task.get("vars", {}).get("__common_role") for task in tasks} - {None} == {role}
+
+
+@pytest.mark.parametrize("role", ["redis", "redis_sentinel", "rabbitmq", "celery_worker", "celery_beat"])
+def test_main_roles_have_plain_tags_and_no_bookkeeping(role: str) -> None:
+    text = (REPOSITORY / "roles" / role / "tasks/main.yml").read_text()
+    tags = {tag for line in re.findall(r"tags: (.+)", text) for tag in yaml.safe_load(line)}
+    last_file = "deploy_application.yml" if role.startswith("celery_") else "record_secrets.yml"
+
+    assert {f"{role}_{step}" for step in ("preflight", "install", "configure", "start")} <= tags
+    assert [tag for tag in tags if not tag.isidentifier()] == []
+    assert re.findall(r"__probe|__fresh_probe|__site_\w+|__common_(?!role\b)\w+|_secret_history", text) == []
+    assert yaml.safe_load(text)[-1].get("ansible.builtin.import_tasks") == f"../../common/tasks/{last_file}"

@@ -72,7 +72,7 @@ class Rabbitmq(Section):
 
     @derived
     def for_others(self) -> bool:
-        """Whether another machine uses it."""
+        """Whether another machine uses this broker."""
         return len(self.model.site.inventory.machines(["rabbitmq", *self.settings.items("rabbitmq_client_groups")])) > 1
 
     @derived
@@ -104,7 +104,7 @@ class Rabbitmq(Section):
 
     @derived
     def node_addresses(self) -> list[str]:
-        """The same for all nodes."""
+        """The `node_address` of every node."""
         if self.is_isolated:
             return [self.node_address]
         return [
@@ -191,7 +191,7 @@ class Rabbitmq(Section):
         return PREFIX + variable in self.settings.items("__common_added", default=[])
 
     def _lists_of_nodes(self, variable: str) -> list[list[Any]]:
-        """Return a list as each node that sets it has it; the default if none does."""
+        """Return a list variable's value on each node that sets it, or the default if no node does."""
         settings, own = self.settings, self.settings.items(variable)
         nodes = sorted(host for host in settings.group("rabbitmq") if settings.inputs.is_set(variable, host))
         if not nodes or self._is_of_play(variable):
@@ -323,6 +323,11 @@ class Rabbitmq(Section):
     # The preflight's findings
 
     @derived
+    def was_installed(self) -> bool:
+        """Whether the host had the package before this run."""
+        return self.package not in self.model.probe.missing_packages
+
+    @derived
     def checked(self) -> dict[str, Any]:
         """The result of rabbitmq_check: from the preflight, or from after the installation of the package."""
         again = self.settings.mapping("__rabbitmq_rechecked", default={})
@@ -396,7 +401,7 @@ class Rabbitmq(Section):
 
     @derived
     def complete(self) -> bool:
-        """Whether all nodes have finished joining one cluster, which has no others."""
+        """Whether all nodes have finished joining one cluster, and that cluster has no other nodes."""
         return not self.joining and unique(info["nodes"] for info in self.infos) == [sorted(self.nodes, key=str.lower)]
 
     @derived
@@ -417,7 +422,7 @@ class Rabbitmq(Section):
 
     @derived
     def refused_series(self) -> list[str]:
-        """The series of running nodes that this host's cannot form a cluster with."""
+        """The series of running nodes that cannot form a cluster with this host's series."""
         if not self.own_series:
             return []
         allowed = [self.own_series, *(old for old, new in itertools.pairwise(SERIES) if new == self.own_series)]

@@ -89,7 +89,7 @@ class Redis(Section):
 
     @derived
     def acl_choices(self) -> list[str]:
-        """The second path is for hosts on which somebody else's file has the first."""
+        """The possible paths of the ACL file. The second is used if an unmanaged file occupies the first."""
         return [f"{self.etc}/users.acl", f"{self.etc}/celery-platform-users.acl"]
 
     @derived
@@ -107,6 +107,11 @@ class Redis(Section):
         return reserved_redis_settings(map(str, self.settings.mapping("redis_settings")))
 
     # What the preflight found
+
+    @derived
+    def was_installed(self) -> bool:
+        """Whether the host had the package before this run."""
+        return self.package not in self.model.probe.missing_packages
 
     @derived
     def setup(self) -> dict[str, Any]:
@@ -144,7 +149,7 @@ class Redis(Section):
 
     @derived
     def for_others(self) -> bool:
-        """Whether another machine uses it."""
+        """Whether another machine uses this broker."""
         return len(self.model.site.inventory.machines(["redis", *self.settings.items("redis_client_groups")])) > 1
 
     @derived
@@ -470,6 +475,11 @@ class RedisSentinel(Section):
     @derived
     def package(self) -> str:
         return f"{self.model.redis.implementation}-sentinel"
+
+    @derived
+    def was_installed(self) -> bool:
+        """Whether the host had the package before this run."""
+        return self.package not in self.model.probe.missing_packages
 
     @derived
     def service(self) -> str:

@@ -1,16 +1,10 @@
 ---
 - name: Check the settings and install the packages
-  ansible.builtin.include_role:
-    name: celery_platform.stack.common
-    tasks_from: prepare.yml
-    apply:
-      tags: [always]
-  vars:
-    common_roles: [alertmanager]
-  when: __common_packages is not defined or 'alertmanager' not in __probe.roles
-  tags: [alertmanager, alertmanager_preflight, alertmanager_install, "{{ __site_covered | default([]) }}"]
+  ansible.builtin.import_tasks: ../../common/tasks/enter.yml
+  vars: {__common_role: alertmanager}
+  tags: [alertmanager, alertmanager_preflight, alertmanager_install]
 
-# A check on a bare host ends here: what follows needs the package's user and folders.
+# In check mode, a new host stops here: these tasks need the package's user and folders.
 - name: Configure and run Alertmanager
   when: not ansible_check_mode or 'prometheus-alertmanager' not in __probe.missing_packages
   tags: [alertmanager, alertmanager_configure]
@@ -25,7 +19,7 @@
             content: "{{ __alertmanager.relay_proxy }}"
             mode: "0600"
             secret: true
-          # It holds the URL of the dead man's switch, for which 0.25 (Debian 12) takes no file.
+          # This file holds the URL of the dead man's switch, which Alertmanager 0.25 (Debian 12) cannot read from another file.
           - path: "{{ __alertmanager.config }}"
             template: alertmanager.yml.j2
             delimiters: angle

@@ -1,22 +1,15 @@
 ---
 - name: Check the settings and install the packages
-  ansible.builtin.include_role:
-    name: celery_platform.stack.common
-    tasks_from: prepare.yml
-    apply:
-      tags: [always]
-  vars:
-    common_roles: [celery_app]
-  when: __common_packages is not defined or 'celery_app' not in __probe.roles
-  tags: [celery_app, celery_app_preflight, celery_app_install, "{{ __site_covered | default([]) }}"]
+  ansible.builtin.import_tasks: ../../common/tasks/enter.yml
+  vars: {__common_role: celery_app}
+  tags: [celery_app, celery_app_preflight, celery_app_install]
 
-# Tags can skip the preflight.
 - name: Check for revoked secrets
-  celery_platform.stack._secret_history: {roles: [celery_app]}
-  when: "'celery_app' not in __common_secrets.unchanged | default([])"
-  tags: [celery_app, celery_app_configure, "{{ __site_covered | default([]) }}"]
+  ansible.builtin.import_tasks: ../../common/tasks/check_secrets.yml
+  vars: {__common_role: celery_app}
+  tags: [celery_app, celery_app_configure]
 
-# Not again, where the preflight of this run has.
+# Skipped if this run's preflight has already created the archive.
 - name: Create the application archive
   ansible.builtin.include_tasks:
     file: pack.yml
@@ -40,7 +33,7 @@
   when: celery_app_user not in __site.complete_accounts
   tags: [celery_app, celery_app_install]
 
-# The units of workers and beat need them too.
+# The units of workers and beat also need these IDs.
 - name: Read the IDs of the containers' groups
   ansible.builtin.getent:
     database: group
@@ -50,7 +43,7 @@
   register: __celery_app_groups
   tags: [celery_app, celery_app_configure, celery_worker, celery_worker_configure, celery_beat, celery_beat_configure]
 
-# A check on a bare host ends here: what follows needs the packages and the user.
+# In check mode, a new host stops here: these tasks need the packages and the user.
 - name: Install the new revision
   when: not ansible_check_mode or __celery_app.deployed
   tags: [celery_app]

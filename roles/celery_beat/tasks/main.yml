@@ -1,16 +1,10 @@
 ---
 - name: Check the settings and install the packages
-  ansible.builtin.include_role:
-    name: celery_platform.stack.common
-    tasks_from: prepare.yml
-    apply:
-      tags: [always]
-  vars:
-    common_roles: [celery_beat]
-  when: __common_packages is not defined or 'celery_beat' not in __probe.roles
-  tags: [celery_beat, celery_beat_preflight, celery_beat_install, "{{ __site_covered | default([]) }}"]
+  ansible.builtin.import_tasks: ../../common/tasks/enter.yml
+  vars: {__common_role: celery_beat}
+  tags: [celery_beat, celery_beat_preflight, celery_beat_install]
 
-# Started by the role celery_app, with all else that belongs to the revision. A check on a bare host ends here.
+# site.yml writes the units here, and starts them later with the rest of the revision (roles/celery_app/tasks/activate.yml).
 - name: Configure beat
   ansible.builtin.import_tasks: configure.yml
   when:
@@ -19,11 +13,5 @@
   tags: [celery_beat, celery_beat_configure]
 
 - name: Install and start the application in the user's own play
-  ansible.builtin.include_role:
-    name: celery_platform.stack.celery_app
-    tasks_from: deploy.yml
-    rolespec_validate: false
-    apply:
-      tags: [always]
-  when: not site_in_own_playbook
-  tags: [celery_beat, celery_beat_configure, celery_beat_start, "{{ __site_covered | default([]) }}"]
+  ansible.builtin.import_tasks: ../../common/tasks/deploy_application.yml
+  tags: [celery_beat, celery_beat_configure, celery_beat_start]

@@ -1,22 +1,15 @@
 ---
 - name: Check the settings and install the packages
-  ansible.builtin.include_role:
-    name: celery_platform.stack.common
-    tasks_from: prepare.yml
-    apply:
-      tags: [always]
-  vars:
-    common_roles: [celery_flower]
-  when: __common_packages is not defined or 'celery_flower' not in __probe.roles
-  tags: [celery_flower, celery_flower_preflight, celery_flower_install, "{{ __site_covered | default([]) }}"]
+  ansible.builtin.import_tasks: ../../common/tasks/enter.yml
+  vars: {__common_role: celery_flower}
+  tags: [celery_flower, celery_flower_preflight, celery_flower_install]
 
-# Tags can skip the preflight.
 - name: Check for revoked secrets
-  celery_platform.stack._secret_history: {roles: [celery_flower]}
-  when: "'celery_flower' not in __common_secrets.unchanged | default([])"
-  tags: [celery_flower, celery_flower_configure, "{{ __site_covered | default([]) }}"]
+  ansible.builtin.import_tasks: ../../common/tasks/check_secrets.yml
+  vars: {__common_role: celery_flower}
+  tags: [celery_flower, celery_flower_configure]
 
-# A check on a bare host ends here: what follows needs celery_monitor.
+# In check mode, a new host stops here: these tasks need celery_monitor.
 - name: Start Flower
   when: not ansible_check_mode or __celery_monitor.deployed
   tags: [celery_flower, celery_flower_configure]
@@ -43,6 +36,6 @@
       tags: [celery_flower_start]
 
 - name: Create the record of the secrets
-  celery_platform.stack._secret_history: {roles: [celery_flower], record: true}
-  when: "'celery_flower' not in __common_secrets.unchanged | default([])"
+  ansible.builtin.import_tasks: ../../common/tasks/record_secrets.yml
+  vars: {__common_role: celery_flower}
   tags: [celery_flower, celery_flower_configure]

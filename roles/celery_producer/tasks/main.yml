@@ -1,22 +1,15 @@
 ---
 - name: Check the settings and install the packages
-  ansible.builtin.include_role:
-    name: celery_platform.stack.common
-    tasks_from: prepare.yml
-    apply:
-      tags: [always]
-  vars:
-    common_roles: [celery_producer]
-  when: __common_packages is not defined or 'celery_producer' not in __probe.roles
-  tags: [celery_producer, celery_producer_preflight, "{{ __site_covered | default([]) }}"]
+  ansible.builtin.import_tasks: ../../common/tasks/enter.yml
+  vars: {__common_role: celery_producer}
+  tags: [celery_producer, celery_producer_preflight]
 
-# Tags can skip the preflight.
 - name: Check for revoked secrets
-  celery_platform.stack._secret_history: {roles: [celery_producer]}
-  when: "'celery_producer' not in __common_secrets.unchanged | default([])"
-  tags: [celery_producer, "{{ __site_covered | default([]) }}"]
+  ansible.builtin.import_tasks: ../../common/tasks/check_secrets.yml
+  vars: {__common_role: celery_producer}
+  tags: [celery_producer]
 
-# systemd reads what is secret as root, before a service has its user.
+# systemd reads the secret files as root, before it switches to a service's user.
 - name: Configure producer services
   celery_platform.stack.config_files:
     # Without a restart, nothing shows whether the new files work.
@@ -29,7 +22,7 @@
         recursive: true
         only: true
       - path: "{{ __celery_producer.etc }}/credentials"
-        # Not a byte more than the secret, as for the services.
+        # Each file holds only the secret, with no trailing newline.
         contents: "{{ __celery_producer.credentials }}"
         mode: "0600"
         directory_mode: "0700"
@@ -52,6 +45,6 @@
       loop: ["{{ inventory_hostname }}"]
 
 - name: Create the record of the secrets
-  celery_platform.stack._secret_history: {roles: [celery_producer], record: true}
-  when: "'celery_producer' not in __common_secrets.unchanged | default([])"
+  ansible.builtin.import_tasks: ../../common/tasks/record_secrets.yml
+  vars: {__common_role: celery_producer}
   tags: [celery_producer]

@@ -1,5 +1,5 @@
 ---
-# What each role begins with. site.yml has done it for all roles of a host at once.
+# The preflight and the packages of the roles in common_roles. site.yml does this once for all roles of a host.
 - name: Create the groups of the play's roles
   ansible.builtin.import_tasks: join.yml
   when: not site_in_own_playbook

@@ -1,14 +1,8 @@
 ---
 - name: Check the settings and install the packages
-  ansible.builtin.include_role:
-    name: celery_platform.stack.common
-    tasks_from: prepare.yml
-    apply:
-      tags: [always]
-  vars:
-    common_roles: [dashboards]
-  when: __common_packages is not defined or 'dashboards' not in __probe.roles
-  tags: [dashboards, dashboards_preflight, dashboards_install, "{{ __site_covered | default([]) }}"]
+  ansible.builtin.import_tasks: ../../common/tasks/enter.yml
+  vars: {__common_role: dashboards}
+  tags: [dashboards, dashboards_preflight, dashboards_install]
 
 - name: Install the dashboards and their viewer
   celery_platform.stack.config_files:

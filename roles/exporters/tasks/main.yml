@@ -1,4 +1,5 @@
 ---
+# site.yml must not skip these two tasks, as it does the shared ones: its preflight checks this role only on the hosts of exporters_groups.
 - name: Check the settings and install the packages
   ansible.builtin.include_role:
     name: celery_platform.stack.common
@@ -16,7 +17,7 @@
   when: "'exporters' not in __common_secrets.unchanged | default([])"
   tags: [exporters, exporters_configure]
 
-# A check on a bare host ends here: what follows needs the packages' user and units.
+# In check mode, a new host stops here: these tasks need the packages' user and units.
 - name: Configure and run the exporters
   when: not ansible_check_mode or 'prometheus-node-exporter' not in __probe.missing_packages
   tags: [exporters, exporters_configure]
@@ -47,7 +48,7 @@
         units: "{{ __exporters.here | map(attribute='unit') + __exporters_others | map('combine', {'state': 'stopped'})
           + __exporters_others | map('combine', {'state': 'absent'}) + __exporters.celery_units }}"
       vars:
-        # One may run since its package is there for another; of one that ran before, files are left.
+        # An unwanted exporter may run because another exporter needs its package, or may have left files behind.
         __exporters_others: "{{ __exporters.known | rejectattr('here') | map(attribute='unit') }}"
       tags: [exporters_start]
 

@@ -1,14 +1,8 @@
 ---
 - name: Check the settings and install the packages
-  ansible.builtin.include_role:
-    name: celery_platform.stack.common
-    tasks_from: prepare.yml
-    apply:
-      tags: [always]
-  vars:
-    common_roles: [firewall]
-  when: __common_packages is not defined or 'firewall' not in __probe.roles
-  tags: [firewall, firewall_preflight, firewall_install, "{{ __site_covered | default([]) }}"]
+  ansible.builtin.import_tasks: ../../common/tasks/enter.yml
+  vars: {__common_role: firewall}
+  tags: [firewall, firewall_preflight, firewall_install]
 
 - name: Configure the firewall
   ansible.builtin.include_tasks:
@@ -18,7 +12,7 @@
   when: firewall_state == 'present' or __firewall.unit_file in __probe.paths
   tags: [firewall, firewall_install, firewall_configure]
 
-# Also from hosts that have no firewall themselves.
+# Clients that have no firewall run this check too.
 - name: Check the new rules from the brokers' clients
   ansible.builtin.include_tasks:
     file: prove.yml

@@ -1,14 +1,8 @@
 ---
 - name: Check the settings and install the packages
-  ansible.builtin.include_role:
-    name: celery_platform.stack.common
-    tasks_from: prepare.yml
-    apply:
-      tags: [always]
-  vars:
-    common_roles: [host_checks]
-  when: __common_packages is not defined or 'host_checks' not in __probe.roles
-  tags: [host_checks, "{{ __site_covered | default([]) }}"]
+  ansible.builtin.import_tasks: ../../common/tasks/enter.yml
+  vars: {__common_role: host_checks}
+  tags: [host_checks]
 
 - name: Configure the host's checks
   celery_platform.stack.config_files:

@@ -1,16 +1,10 @@
 ---
 - name: Check the settings and install the packages
-  ansible.builtin.include_role:
-    name: celery_platform.stack.common
-    tasks_from: prepare.yml
-    apply:
-      tags: [always]
-  vars:
-    common_roles: [log_forwarder]
-  when: __common_packages is not defined or 'log_forwarder' not in __probe.roles
+  ansible.builtin.import_tasks: ../../common/tasks/enter.yml
+  vars: {__common_role: log_forwarder}
   tags: [log_forwarder, log_forwarder_preflight, log_forwarder_install]
 
-# A check on a bare host ends here: what follows needs the package.
+# In check mode, a new host stops here: these tasks need the package.
 - name: Configure and run the log forwarder
   when: not ansible_check_mode or 'rsyslog' not in __probe.missing_packages
   tags: [log_forwarder]

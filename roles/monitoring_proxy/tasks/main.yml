@@ -1,22 +1,15 @@
 ---
 - name: Check the settings and install the packages
-  ansible.builtin.include_role:
-    name: celery_platform.stack.common
-    tasks_from: prepare.yml
-    apply:
-      tags: [always]
-  vars:
-    common_roles: [monitoring_proxy]
-  when: __common_packages is not defined or 'monitoring_proxy' not in __probe.roles
-  tags: [monitoring_proxy, monitoring_proxy_preflight, monitoring_proxy_install, "{{ __site_covered | default([]) }}"]
+  ansible.builtin.import_tasks: ../../common/tasks/enter.yml
+  vars: {__common_role: monitoring_proxy}
+  tags: [monitoring_proxy, monitoring_proxy_preflight, monitoring_proxy_install]
 
-# Tags can skip the preflight.
 - name: Check for revoked secrets
-  celery_platform.stack._secret_history: {roles: [monitoring_proxy]}
-  when: "'monitoring_proxy' not in __common_secrets.unchanged | default([])"
-  tags: [monitoring_proxy, monitoring_proxy_configure, "{{ __site_covered | default([]) }}"]
+  ansible.builtin.import_tasks: ../../common/tasks/check_secrets.yml
+  vars: {__common_role: monitoring_proxy}
+  tags: [monitoring_proxy, monitoring_proxy_configure]
 
-# A check on a bare host ends here: what follows needs the package's folders.
+# In check mode, a new host stops here: these tasks need the package's folders.
 - name: Configure and run the proxy
   when: not ansible_check_mode or __monitoring_proxy_package not in __probe.missing_packages
   tags: [monitoring_proxy, monitoring_proxy_configure]
@@ -36,7 +29,7 @@
       celery_platform.stack.config_files:
         transaction: monitoring_proxy
         files:
-          # nginx reads it for each request.
+          # nginx reads this file for each request.
           - path: "{{ __monitoring_proxy.users_file }}"
             template: htpasswd.j2
             group: "{{ __monitoring_proxy.account }}"
@@ -56,7 +49,7 @@
             when: "{{ __monitoring_proxy.is_second }}"
           - {path: "/etc/systemd/system/{{ __monitoring_proxy.service }}.d/celery-platform.conf", template: override.conf.j2}
 
-    # Connections that exist are served to their end. New addresses that it cannot have, it tells the journal alone.
+    # A reload lets open connections finish. If nginx cannot bind a new address, it reports that only in the journal.
     - name: Start the proxy
       celery_platform.stack.systemd_units:
         transaction: [monitoring_proxy]
@@ -67,6 +60,6 @@
       tags: [monitoring_proxy_start]
 
 - name: Create the record of the secrets
-  celery_platform.stack._secret_history: {roles: [monitoring_proxy], record: true}
-  when: "'monitoring_proxy' not in __common_secrets.unchanged | default([])"
+  ansible.builtin.import_tasks: ../../common/tasks/record_secrets.yml
+  vars: {__common_role: monitoring_proxy}
   tags: [monitoring_proxy, monitoring_proxy_configure]

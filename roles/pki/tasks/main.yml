@@ -1,14 +1,8 @@
 ---
 - name: Check the settings and install the packages
-  ansible.builtin.include_role:
-    name: celery_platform.stack.common
-    tasks_from: prepare.yml
-    apply:
-      tags: [always]
-  vars:
-    common_roles: [pki]
-  when: __common_packages is not defined or 'pki' not in __probe.roles
-  tags: [pki, pki_preflight, pki_install, "{{ __site_covered | default([]) }}"]
+  ansible.builtin.import_tasks: ../../common/tasks/enter.yml
+  vars: {__common_role: pki}
+  tags: [pki, pki_preflight, pki_install]
 
 - name: Create certificates signed by the private CA
   when: pki_private_ca | bool
@@ -19,7 +13,7 @@
       when: not ansible_check_mode
       tags: [pki_ca]
 
-    # A check before the first run ends here: there is neither a CA that could sign, nor what makes keys.
+    # Check mode stops here before the first run: neither the CA nor the tools that create keys exist yet.
     - name: Create key and certificate
       ansible.builtin.import_tasks: certificate.yml
       when: not ansible_check_mode or (pki_client_key_file in __probe.paths and __pki.ca_file is file)

@@ -1,16 +1,10 @@
 ---
 - name: Check the settings and install the packages
-  ansible.builtin.include_role:
-    name: celery_platform.stack.common
-    tasks_from: prepare.yml
-    apply:
-      tags: [always]
-  vars:
-    common_roles: [prometheus]
-  when: __common_packages is not defined or 'prometheus' not in __probe.roles
-  tags: [prometheus, prometheus_preflight, prometheus_install, "{{ __site_covered | default([]) }}"]
+  ansible.builtin.import_tasks: ../../common/tasks/enter.yml
+  vars: {__common_role: prometheus}
+  tags: [prometheus, prometheus_preflight, prometheus_install]
 
-# A check on a bare host ends here: what follows needs the package's user and folders.
+# In check mode, a new host stops here: these tasks need the package's user and folders.
 - name: Configure and run Prometheus
   when: not ansible_check_mode or 'prometheus' not in __probe.missing_packages
   tags: [prometheus, prometheus_configure]
@@ -47,7 +41,7 @@
             owner: prometheus
             group: prometheus
             when: "{{ __prometheus.taken_over }}"
-          # Pages, to where alerts point.
+          # The runbooks that alerts link to.
           - path: "{{ prometheus_assets }}/runbooks"
             contents: "{{ __prometheus_runbook_pages }}"
             only: true

@@ -1,33 +1,25 @@
 ---
 - name: Check the settings and install the packages
-  ansible.builtin.include_role:
-    name: celery_platform.stack.common
-    tasks_from: prepare.yml
-    apply:
-      tags: [always]
-  vars:
-    # What a team's own certificate needs depends on this role, so it is checked here too.
-    common_roles: "{{ ['redis'] + (['pki'] if 'pki' in group_names and not pki_private_ca | bool else []) }}"
-  when: __common_packages is not defined or 'redis' not in __probe.roles
-  tags: [redis, redis_preflight, redis_install, "{{ __site_covered | default([]) }}"]
+  ansible.builtin.import_tasks: ../../common/tasks/enter.yml
+  vars: {__common_role: redis}
+  tags: [redis, redis_preflight, redis_install]
 
-# Tags can skip the preflight.
 - name: Check for revoked secrets
-  celery_platform.stack._secret_history: {roles: [redis]}
-  when: "'redis' not in __common_secrets.unchanged | default([])"
-  tags: [redis, redis_configure, redis_start, "{{ __site_covered | default([]) }}"]
+  ansible.builtin.import_tasks: ../../common/tasks/check_secrets.yml
+  vars: {__common_role: redis}
+  tags: [redis, redis_configure, redis_start]
 
 - name: Show the files that a new Redis would get
   ansible.builtin.include_tasks:
     file: configure.yml
     apply:
       tags: [always]
-  when: ansible_check_mode and __redis.package in __probe.missing_packages
+  when: ansible_check_mode and not __redis.was_installed
   tags: [redis, redis_configure]
 
-# A check on a bare host ends here: what follows needs the package's user and folders.
+# In check mode, a new host stops here: these tasks need the package's account and directories.
 - name: Configure and run Redis
-  when: not ansible_check_mode or __redis.package not in __probe.missing_packages
+  when: not ansible_check_mode or __redis.was_installed
   tags: [redis]
   block:
     - name: Check the new configuration
@@ -49,7 +41,7 @@
             __redis_failure: "{{ ansible_failed_result.msg | default('Redis failed on another host.') }}"
           tags: [redis_configure, redis_start]
 
-    # Outside the block, since the progress callback shows no failure from within it.
+    # This task also reports the failure. The progress callback shows no failure of a block that has a rescue.
     - name: Restore the previous configuration of Redis
       celery_platform.stack.redis_rollback:
         service: "{{ __redis.service }}"
@@ -61,13 +53,10 @@
       tags: [redis_configure, redis_start]
 
 - name: Configure backup monitoring
-  ansible.builtin.import_role:
-    name: celery_platform.stack.common
-    tasks_from: backup_record.yml
-  when: redis_backup_recipients | length > 0 or __site_backup_record in __probe.paths
+  ansible.builtin.import_tasks: backups.yml
   tags: [redis, redis_configure]
 
 - name: Create the record of the secrets
-  celery_platform.stack._secret_history: {roles: [redis], record: true}
-  when: "'redis' not in __common_secrets.unchanged | default([])"
+  ansible.builtin.import_tasks: ../../common/tasks/record_secrets.yml
+  vars: {__common_role: redis}
   tags: [redis, redis_configure]
