@@ -67,7 +67,7 @@
     enabled: true
     state: started
     daemon_reload: true
-  when: not ansible_check_mode and __celery_app_copy_check.record not in __fresh_probe.paths | default([])
+  when: not ansible_check_mode and __celery_app_copy_check.record not in __probe.paths | default([])
 
 - name: Configure the companions
   celery_platform.stack.config_files:
