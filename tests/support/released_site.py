@@ -93,6 +93,9 @@ class ReleasedSite:
         """Move the clone to a commit, and install its Ansible. Releases before 0.11.0 get Debian's Python, for which they were written."""
         run("git", "checkout", "--quiet", commit, cwd=self.clone)
         python = sys.executable if (self.clone / ".python-version").exists() else "/usr/bin/python3"
+        # The Makefile of 0.1.0 ignores PYTHON, but uses an existing environment.
+        if not (self.clone / ".venv").exists():
+            run(python, "-m", "venv", self.clone / ".venv")
         run("make", ".venv/controller", f"PYTHON={python}", cwd=self.clone)
 
     def set_lab(self, state: str) -> None:

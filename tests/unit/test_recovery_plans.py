@@ -14,9 +14,9 @@ def run(operation, started="2027-01-02T00:00:00Z", **effect):
     return {"operation": operation, "application": "shop", "started": started, "outcome": "succeeded", **effect}
 
 
-def plan(runs=(), live="", roles=None, dead_letters=False, on_rabbitmq=(), saved_broker="redis", redis=("a",), record=None):
+def plan(runs=(), live="", roles=None, dead_letters=False, on_rabbitmq=(), saved_broker="redis", redis=("a",), record=None, id_="old"):
     saved = {"broker": saved_broker, "runs": {}, "pauses": {"mail": {}, "batch": {}}}
-    manifest = {"time": 1_798_761_600, "data": {"redis": "old"}, "applications": {"shop": saved}, "saved": {"shop": {"queued": 1}}}
+    manifest = {"time": 1_798_761_600, "data": {"redis": id_}, "applications": {"shop": saved}, "saved": {"shop": {"queued": 1}}}
     return restore.plan(
         {"application": None, "dead_letters": dead_letters},
         file="backup",
@@ -41,6 +41,10 @@ def test_restore_follows_the_history():
     assert plan([])["pauses"] == {"shop": ["mail", "batch"]}
     intact = plan(runs, live="old")
     assert (intact["pauses"], intact["selection"]["reschedule"]) == ({}, False)
+
+
+def test_backup_without_an_id_brings_schedules_and_pauses_back_to_an_emptied_redis():
+    assert plan(live="", id_="")["selection"]["reschedule"]
 
 
 def test_loss_of_only_the_results_revives_no_schedule_or_pause():

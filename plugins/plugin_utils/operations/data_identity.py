@@ -50,6 +50,9 @@ def kept_places(answers: Answers, broker: str, id_: str) -> set[str]:
 
 def is_intact(answers: Answers, broker: str, id_: str, place: str = "") -> bool:
     """Return whether a database or vhost has an ID. The server's own ID stands for a place that the record does not have."""
+    # Backups before version 0.10.0 have no ID, and neither has an emptied broker.
+    if not id_:
+        return False
     entry = _newest(_records(answers)).get("brokers", {}).get(broker, {})
     if place not in places_of(broker, entry):
         place = SERVER_PLACES[broker]
