@@ -1,5 +1,6 @@
 # Celery Platform. `make help` lists the targets. Each one calls the command celery-stack (docs/commands/README.md).
-PYTHON ?= python3
+PYTHON ?= $(if $(shell command -v python3.15),python3.15,python3)
+IS_SUPPORTED := -c 'import sys; sys.exit(sys.version_info[:2] != (3, 15))'
 VENV   := .venv
 BIN    := $(VENV)/bin
 STACK  := $(BIN)/python scripts/celery_stack.py make
@@ -67,17 +68,17 @@ clean: $(VENV)/controller ## Remove labs, images, virtual environment and caches
 	@$(STACK) $@
 	rm -rf $(VENV) .lab .ansible .pytest_cache .ruff_cache .mypy_cache
 
-ifeq ($(origin PYTHON) $(wildcard $(BIN)/python),command line $(BIN)/python)
+# An environment with an unsupported Python is replaced below.
+ifeq ($(origin PYTHON) $(shell $(BIN)/python $(IS_SUPPORTED) 2>/dev/null && echo kept),command line kept)
   ifneq ($(shell $(PYTHON) -VV),$(shell $(BIN)/python -VV))
     $(warning PYTHON=$(PYTHON) is not the interpreter of $(VENV). To use it, remove $(VENV) first)
   endif
 endif
 
-IS_SUPPORTED := -c 'import sys; sys.exit(sys.version_info[:2] != (3, 15))'
 INSTALL := $(BIN)/python scripts/install_requirements.py
 $(VENV)/controller: requirements.txt
 	@$(BIN)/python $(IS_SUPPORTED) 2>/dev/null || { $(PYTHON) $(IS_SUPPORTED) || \
-	  { echo "Celery Platform needs Python 3.15, but found $$($(PYTHON) --version). Select another interpreter, for example with PYTHON=python3.15" >&2; exit 1; }; \
+	  { echo "Celery Platform needs Python 3.15, but found $$($(PYTHON) --version). Select another interpreter, with PYTHON=<path>" >&2; exit 1; }; \
 	  $(PYTHON) -m venv --clear $(VENV); }
 	@echo "Installing Ansible into $(VENV) …"
 	@started=$$(date +%s); $(INSTALL) requirements.txt && \

@@ -71,7 +71,8 @@ class ActionModule(AgentAction):
                 except AnsibleError as error:
                     unmade[probe["name"]] = str(error)
         probes = json.dumps({name: {"module": module, "arguments": arguments} for name, (module, arguments) in wanted.items()}, default=str)
-        answer = self._execute_module(f"{COLLECTION}._probes", {"probes": probes}, task_vars=task_vars)
+        # Ansible masks this argument's text in all later output, which would corrupt JSON if it were {}.
+        answer = self._execute_module(f"{COLLECTION}._probes", {"probes": probes if wanted else ""}, task_vars=task_vars)
         if answer.get("failed"):
             # The first task of a run that needs root.
             if "you must have a tty" in answer.get("module_stderr", ""):

@@ -10,7 +10,7 @@ description:
   - Runs the checks that the host's timer also runs, and those that need root. Changes nothing.
 options:
   expected: {description: "The fields of C(Expected) in module_utils/health/expected.py, except C(servers).", type: dict, required: true}
-  servers: {description: "The field C(servers) as JSON, because it holds passwords.", type: str, required: true}
+  servers: {description: "The field C(servers) as JSON, because it holds passwords. Empty if there are none.", type: str, required: true}
   node: {description: The name of the host's RabbitMQ node., type: str}
   purposes: {description: The extended key usages that the C(host) and C(client) certificates need., type: dict, default: {}}
   firewall: {description: The family and name of the nftables table that must be loaded., type: str}
@@ -82,7 +82,7 @@ def main() -> None:
         supports_check_mode=True,
     )
     total = Outcome(facts={"behind": module.params["sent"] - time.time()})
-    expected = Expected(**module.params["expected"], servers=json.loads(module.params["servers"]))
+    expected = Expected(**module.params["expected"], servers=json.loads(module.params["servers"] or "{}"))
     probes = survey.probes_of(expected, deployed_release())
     probes["logs"] = partial(logs.check, expected.host)
     if node := module.params["node"]:

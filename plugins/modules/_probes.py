@@ -80,7 +80,7 @@ def main() -> None:
     given, masked = module.params, module.no_log_values
     found: dict[str, Any] = {}
     unmade: dict[str, str] = {}
-    for name, call in json.loads(given["probes"]).items():
+    for name, call in json.loads(given["probes"] or "{}").items():
         probe = implementation(call["module"])
         checked = ArgumentSpecValidator(probe.ARGUMENTS).validate(call["arguments"])
         secrets = set(secrets_in(probe.ARGUMENTS, checked.validated_parameters))

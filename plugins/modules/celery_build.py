@@ -180,9 +180,9 @@ def main() -> None:
         },
         supports_check_mode=True,
     )
+    environment = take_environment(module)
     if MISSING:
         module.fail_json(msg=missing_required_lib("packaging"), exception=MISSING)
-    environment = take_environment(module)
     secrets = secret_values(environment)
 
     def warn(warning: str) -> None:

@@ -18,8 +18,12 @@ from ansible.utils.display import Display
 
 #: The minor versions on which the patches, the agent and the direct path are used.
 TESTED_VERSIONS = ("2.19.", "2.20.", "2.21.", "2.22.")
+_SECRETS_IN_ARGUMENTS = "ansible.module_utils.secrets:_secret_masker.secrets_in_json(value)"
+#: The modules that register each decrypted value for masking.
+VAULT_READERS = ("ansible._internal._yaml._constructor", "ansible._internal._json._profiles._legacy", "ansible.parsing.vault")
+_VAULT_REGISTRATIONS = tuple(f"{module}:register_secret" for module in VAULT_READERS)
 #: Names of a feature that exist only since a version.
-SINCE = {"ansible.module_utils.secrets:_secret_masker.secrets_in_json(value)": (2, 22)}
+SINCE = dict.fromkeys((_SECRETS_IN_ARGUMENTS, *_VAULT_REGISTRATIONS), (2, 22))
 #: Parameters that the collection passes only to the versions that have them.
 _OPTIONAL_PARAMETERS = {"secrets"}
 
@@ -70,6 +74,11 @@ HIDDEN_SOURCE = Feature(
     "Errors may quote such lines, as they do in your own plays",
     _names("_internal._errors._error_utils", "SourceContext.from_origin(origin)", "SourceContext.annotated_source_lines"),
 )
+EXACT_OUTPUT = Feature(
+    "Stops ansible-core 2.22 from masking each value of a vault in the output of the collection's playbooks",
+    "Text that equals such a value becomes `$REDACTED$`, also in JSON, in the history and in the output of `exec`",
+    _VAULT_REGISTRATIONS,
+)
 SHARED_VALUES = Feature(
     "Copies only the containers of a role's variables",
     _SLOWER,
@@ -119,7 +128,7 @@ AGENT = Feature(
         *_names("executor.module_common", "_BuiltModule(b_module_data, module_style, shebang, serialization_profile, ...)"),
         *_names("module_utils._internal._ansiballz._loader", "run_module(json_params, profile, module_fqn, modlib_path, extensions, ...)"),
         *(f"ansible.module_utils._internal._json._profiles._module_legacy_{direction}" for direction in ("c2m", "m2c")),
-        *SINCE,
+        _SECRETS_IN_ARGUMENTS,
         *_SSH_COMMAND,
     ),
 )

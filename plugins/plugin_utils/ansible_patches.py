@@ -8,6 +8,7 @@ from __future__ import annotations
 import copy
 import dataclasses
 import functools
+import importlib
 import itertools
 import operator
 import os
@@ -46,6 +47,7 @@ def apply() -> bool:
         ansible_internals.COMPILED_TEMPLATES: ansible_caches.cache_templates,
         ansible_internals.HOST_VARIABLES: ansible_caches.cache_variables,
         ansible_internals.HIDDEN_SOURCE: _hide_source_of_variables,
+        ansible_internals.EXACT_OUTPUT: _keep_output_exact,
     }
     for feature, patch in patches.items():
         if feature.is_usable():
@@ -94,6 +96,23 @@ def _cache_rendered_variables() -> None:
         yield from wrapped
 
     _jinja_bits._flatten_and_lazify_vars = wrap_once
+
+
+def _keep_output_exact() -> None:
+    """Leave a vault's values unmasked in the collection's own playbooks, which print no secret.
+
+    A vault also holds values such as `shop` or `3600`, whose masking would corrupt JSON, release IDs and the output of commands. Ansible
+    still masks the secret arguments of modules.
+    """
+
+    def unless_own_playbooks(register: Callable[[str], str]) -> Callable[[str], str]:
+        return lambda value: value if runs_own_playbooks() else register(value)
+
+    for name in ansible_internals.VAULT_READERS:
+        reader: Any = importlib.import_module(name)
+        # Versions before 2.22 mask nothing.
+        if hasattr(reader, "register_secret"):
+            reader.register_secret = unless_own_playbooks(reader.register_secret)
 
 
 def _hide_source_of_variables() -> None:

@@ -64,7 +64,7 @@ def test_a_conflict_with_the_runtime_package_is_an_error_with_both_versions_file
         site.build("# what it needs\nkit==1.0\nqueue==5.3\n")
 
     assert "The user requested queue==5.3 (requirements.txt:3)" in str(told.value)
-    assert "] 1.0 depends on queue<5.8 and >=5.4" in str(told.value)
+    assert " 1.0 depends on queue<5.8 and >=5.4" in str(told.value)
     assert not site.release.exists()
 
 
@@ -220,10 +220,9 @@ def test_pip_has_the_environment_that_is_given(site: Site, monkeypatch: pytest.M
 
 
 def test_only_the_secrets_of_the_build_environment_are_masked(tmp_path: Path) -> None:
-    (tmp_path / "archive").write_text("not one")
     name = "0123456789ab-py3.13"
     login = "https://robot:tok3n@example.org/simple"
-    arguments = {"path": str(tmp_path / "releases" / name), "archive": str(tmp_path / "archive"), "python": "tok"}
+    arguments = {"path": str(tmp_path / "releases" / name), "archive": str(tmp_path / "tok3n-of-robot"), "python": "tok"}
     given = {"PIP_INDEX_URL": login, "PIP_RETRIES": "1", "TMP": str(tmp_path), "TOKEN": "tok3n-of-robot"}
     # A token that is not set, and one that no name tells of.
     arguments |= {"environment": {**given, "OTHER_TOKEN": "", "ROBOT": "tok3n-2"}}  # type: ignore[dict-item]
@@ -234,7 +233,9 @@ def test_only_the_secrets_of_the_build_environment_are_masked(tmp_path: Path) ->
 
     told = subprocess.run([*ansible, *more], env=environment, capture_output=True, text=True, check=False)
     assert "Cannot build the release. The running services were not changed" in told.stdout
-    assert "tok3n" not in told.stdout + told.stderr
+    # The error names the missing archive, whose name is a secret of the environment. The invocation shows that argument as given.
+    assert f"{tmp_path}/********" in told.stdout
+    assert "tok3n" not in (told.stdout + told.stderr).replace(f"archive: {tmp_path}/tok3n-of-robot", "")
     assert "python: tok\n" in told.stdout
     assert f"path: {tmp_path}/releases/{name}\n" in told.stdout
     assert not list((tmp_path / "releases").glob("[!.]*"))

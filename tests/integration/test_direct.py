@@ -11,6 +11,7 @@ from urllib.request import urlopen
 
 import pytest
 import yaml
+from ansible.parsing.vault import VaultLib, VaultSecret
 
 from support import REPOSITORY
 from support.console import console
@@ -236,6 +237,21 @@ def test_session_serves_several_threads_and_reconnects(site):
     subprocess.run([sys.executable, "-c", SESSION], cwd=site.folder, env=environment, stdin=subprocess.DEVNULL, check=True, timeout=300)
 
     assert site.outcomes().count("succeeded") == 5
+
+
+@pytest.mark.parametrize("is_inline", [False, True])
+def test_values_of_an_encrypted_vault_stay_in_the_output_of_a_playbook(site, is_inline):
+    secret = VaultSecret(b"a-long-vault-password")
+    (site.folder / "password").write_bytes(secret.bytes)
+    (site.folder / "group_vars").mkdir()
+    vault = VaultLib().encrypt("token_ttl: 3600\nprefix: shop", secret).decode()
+    if is_inline:
+        vault = f"celery_app_name: !vault {json.dumps(VaultLib().encrypt('shop', secret).decode())}"
+    (site.folder / "group_vars/all.yml").write_text(vault)
+
+    done = site.run("exec", "--json", "--vault-password-file=password", "echo", "shop", "3600")
+
+    assert "shop 3600" in str(json.loads(done.stdout)), done.stderr
 
 
 # The error names the cookie's file, whose path is also the cookie.

@@ -531,7 +531,9 @@ class Release:
         python = f"Python {version} ({platform.machine()})"
         missing = re.search(r"No matching distribution found for (\S+)", output)
         other = re.search(r"Package '?([^'\s]+)'? requires a different Python", output)
-        failed = re.search(r"Failed (?:building wheel for|to build(?: installable wheels for)?) (?:some .* \()?'?([\w.-]+)", output)
+        # pip names a local folder by its URL.
+        package = r"(?:some .* \()?'?(?!file:)([\w.-]+)"
+        failed = re.search(rf"Failed (?:building wheel for|to build(?: installable wheels for)?) {package}", output)
         stopped = re.search(r"Getting requirements to build wheel|Preparing metadata|metadata-generation-failed", output)
         tail = "\n".join(lines[-TOLD:])
         if missing or other:

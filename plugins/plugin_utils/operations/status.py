@@ -152,7 +152,9 @@ def _second_calls(
         return
     if not settings.in_group("celery_alias"):
         expected, node = as_data(model.host_checks.expected), model.rabbitmq.node if settings.in_group("rabbitmq") else None
-        servers, table = json.dumps(expected.pop("servers")), model.firewall.table if model.firewall.unit in expected["units"] else None
+        # Ansible masks this argument's text in all later output, which would corrupt JSON if it were {}.
+        servers = json.dumps(found) if (found := expected.pop("servers")) else ""
+        table = model.firewall.table if model.firewall.unit in expected["units"] else None
         purposes = model.pki.purposes if expected["pki"] else {}
         yield (
             "health",
