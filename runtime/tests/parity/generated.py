@@ -273,7 +273,8 @@ def lasting_results():
     client = redis.Redis(**{name: app.backend.connparams[name] for name in ("host", "port", "db")})
     readers = {b"string": client.get, b"set": client.smembers, b"hash": client.hgetall, b"zset": partial(client.zrange, start=0, end=-1)}
     lasting = [key for key in client.scan_iter(count=1000) if not 0 <= client.ttl(key) <= EXPIRES]
-    return str([readers[client.type(key)](key) for key in lasting])
+    # A key may have been deleted since the scan.
+    return str([readers[kind](key) for key in lasting if (kind := client.type(key)) != b"none"])
 
 
 def waiting_messages():
