@@ -49,7 +49,7 @@
       failed_when: false
       check_mode: false
     # These steps take most of the role's time, and a lab that already runs needs none of them.
-    - name: Prepare this machine
+    - name: Configure this machine
       when: __lab_not_running | length > 0 or __lab_files is not directory
       vars:
         __lab_not_running: "{{ __lab_hosts | map('regex_replace', '^', __lab_name ~ '-') | reject('in', __lab_running.stdout_lines) }}"
