@@ -21,9 +21,9 @@ TESTED_VERSIONS = ("2.19.", "2.20.", "2.21.", "2.22.")
 _SECRETS_IN_ARGUMENTS = "ansible.module_utils.secrets:_secret_masker.secrets_in_json(value)"
 #: The modules that register each decrypted value for masking.
 VAULT_READERS = ("ansible._internal._yaml._constructor", "ansible._internal._json._profiles._legacy", "ansible.parsing.vault")
-_VAULT_REGISTRATIONS = tuple(f"{module}:register_secret" for module in VAULT_READERS)
+_VAULT_MASKING = (*(f"{module}:register_secret" for module in VAULT_READERS), "ansible.module_utils.secrets:_secret_masker.__init__()")
 #: Names of a feature that exist only since a version.
-SINCE = dict.fromkeys((_SECRETS_IN_ARGUMENTS, *_VAULT_REGISTRATIONS), (2, 22))
+SINCE = dict.fromkeys((_SECRETS_IN_ARGUMENTS, *_VAULT_MASKING), (2, 22))
 #: Parameters that the collection passes only to the versions that have them.
 _OPTIONAL_PARAMETERS = {"secrets"}
 
@@ -75,9 +75,9 @@ HIDDEN_SOURCE = Feature(
     _names("_internal._errors._error_utils", "SourceContext.from_origin(origin)", "SourceContext.annotated_source_lines"),
 )
 EXACT_OUTPUT = Feature(
-    "Stops ansible-core 2.22 from masking each value of a vault in the output of the collection's playbooks",
-    "Text that equals such a value becomes `$REDACTED$`, also in JSON, in the history and in the output of `exec`",
-    _VAULT_REGISTRATIONS,
+    "Stops ansible-core 2.22 from masking each value of a vault in a run that has only the collection's plays",
+    "Text that equals such a value becomes `$REDACTED$`, also in JSON and in the output of `exec`",
+    _VAULT_MASKING,
 )
 SHARED_VALUES = Feature(
     "Copies only the containers of a role's variables",

@@ -8,7 +8,7 @@ from __future__ import annotations
 import copy
 import dataclasses
 import functools
-import importlib
+import importlib.util
 import itertools
 import operator
 import os
@@ -21,7 +21,7 @@ from ansible.release import __version__
 
 from . import ansible_caches, ansible_internals
 from .ansible_internals import TESTED_VERSIONS
-from .scope import is_own_file, runs_own_playbooks, runs_own_task
+from .scope import is_own_file, runs_only_own_plays, runs_own_playbooks, runs_own_task
 
 
 def are_allowed() -> bool:
@@ -99,20 +99,21 @@ def _cache_rendered_variables() -> None:
 
 
 def _keep_output_exact() -> None:
-    """Leave a vault's values unmasked in the collection's own playbooks, which print no secret.
+    """Leave a vault's values unmasked if the run has only the collection's plays, which print no secret.
 
-    A vault also holds values such as `shop` or `3600`, whose masking would corrupt JSON, release IDs and the output of commands. Ansible
-    still masks the secret arguments of modules.
+    A vault also holds values such as `shop` or `3600`, whose masking would corrupt JSON and the output of commands. Ansible still masks the
+    secret arguments of modules.
     """
+    # Versions before 2.22 mask nothing.
+    if not importlib.util.find_spec("ansible.module_utils.secrets") or not runs_only_own_plays():
+        return
+    from ansible.module_utils.secrets import _secret_masker
 
-    def unless_own_playbooks(register: Callable[[str], str]) -> Callable[[str], str]:
-        return lambda value: value if runs_own_playbooks() else register(value)
-
+    # Ansible has already read the inventory and the extra variables, and has no function that forgets a value.
+    _secret_masker.__init__()
     for name in ansible_internals.VAULT_READERS:
         reader: Any = importlib.import_module(name)
-        # Versions before 2.22 mask nothing.
-        if hasattr(reader, "register_secret"):
-            reader.register_secret = unless_own_playbooks(reader.register_secret)
+        reader.register_secret = lambda value: value
 
 
 def _hide_source_of_variables() -> None:

@@ -69,6 +69,12 @@ def runs_own_playbooks() -> bool:
     return bool(playbooks) and all(map(is_own_file, playbooks))
 
 
+def runs_only_own_plays() -> bool:
+    """Return whether the playbooks on the command line are the collection's, or do nothing but import those."""
+    parts = [part for playbook in requested_playbooks() for part in contents(playbook)]
+    return bool(parts) and all(isinstance(part, Path) and is_own_file(part) for part in parts)
+
+
 def names_own_tag() -> bool:
     """Return whether --tags names a role of the collection, a part of one, or `always`."""
     own = re.compile(rf"(always|tagged|{'|'.join(role.name for role in ROLES.iterdir() if role.name not in ('common', 'site'))})(_|$)")

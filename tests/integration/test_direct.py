@@ -239,19 +239,43 @@ def test_session_serves_several_threads_and_reconnects(site):
     assert site.outcomes().count("succeeded") == 5
 
 
-@pytest.mark.parametrize("is_inline", [False, True])
-def test_values_of_an_encrypted_vault_stay_in_the_output_of_a_playbook(site, is_inline):
-    secret = VaultSecret(b"a-long-vault-password")
-    (site.folder / "password").write_bytes(secret.bytes)
+VAULT_SECRET = VaultSecret(b"a-long-vault-password")
+
+
+def encrypted(text):
+    return VaultLib().encrypt(text, VAULT_SECRET).decode()
+
+
+@pytest.fixture
+def site_with_vaults(site):
+    (site.folder / "password").write_bytes(VAULT_SECRET.bytes)
     (site.folder / "group_vars").mkdir()
-    vault = VaultLib().encrypt("token_ttl: 3600\nprefix: shop", secret).decode()
-    if is_inline:
-        vault = f"celery_app_name: !vault {json.dumps(VaultLib().encrypt('shop', secret).decode())}"
-    (site.folder / "group_vars/all.yml").write_text(vault)
+    (site.folder / "group_vars/all.yml").write_text(encrypted("token_ttl: 3600"))
+    (site.folder / "group_vars/celery_worker.yml").write_text(f"celery_app_name: !vault {json.dumps(encrypted('shop'))}")
+    (site.folder / "extra.yml").write_text(encrypted("region: north"))
+    return site
 
-    done = site.run("exec", "--json", "--vault-password-file=password", "echo", "shop", "3600")
 
-    assert "shop 3600" in str(json.loads(done.stdout)), done.stderr
+def test_values_of_encrypted_vaults_stay_in_the_output_of_a_command(site_with_vaults):
+    done = site_with_vaults.run("exec", "--json", "--vault-password-file=password", "-e", "@extra.yml", "echo", "shop 3600 north")
+
+    assert "shop 3600 north" in str(json.loads(done.stdout)), done.stderr
+
+
+OWN_PLAY = {"hosts": "a", "gather_facts": False, "tasks": [{"debug": {"msg": "Lasts for {{ token_ttl }} seconds"}}]}
+
+
+@pytest.mark.parametrize("own_plays", [[], [OWN_PLAY]], ids=["only-imports", "own-play"])
+def test_vault_is_masked_only_if_the_importing_playbook_has_a_play(site_with_vaults, own_plays):
+    site = site_with_vaults
+    (site.folder / "own.yml").write_text(yaml.safe_dump([{"import_playbook": "celery_platform.stack.operations.pause"}, *own_plays]))
+    options = ["-i", "hosts.yml", "--vault-password-file=password", "-e", "pause_queue=q3600", "-e", "pause_format=json"]
+    environment = site.environment | {"ANSIBLE_COLLECTIONS_PATH": str(REPOSITORY / "collections")}
+
+    command = [sys.executable, "-m", "ansible", "playbook", *options, "own.yml"]
+    output = subprocess.check_output(command, cwd=site.folder, env=environment, stdin=subprocess.DEVNULL, text=True, timeout=300)
+
+    assert ("shop" in output, "Lasts for $REDACTED$ seconds" in output) == (not own_plays, bool(own_plays)), output
 
 
 # The error names the cookie's file, whose path is also the cookie.

@@ -88,7 +88,7 @@ class Keeper:
         if run_state.is_set(run_state.LOST) or run_state.is_set(run_state.REFUSED):
             outcome = "stopped"
         final = None if self.locks and changed_nothing else self.record | {"ended": run_record.now(), "outcome": outcome}
-        if final and self.locks and (releases := run_state.read(run_state.RELEASES).split()):
+        if final and self.locks and (releases := dict.fromkeys(run_state.read(run_state.RELEASES).split())):
             final["details"] = "; ".join(filter(None, [final["details"], f"release {', '.join(releases)}"]))
         if not self._run(audit_log.finish_script(self.directory, self.record["id"], final)):
             self._warn(f"The end of this run was not recorded on {self.host}.{' Its deploy lock will expire.' if self.locks else ''}")

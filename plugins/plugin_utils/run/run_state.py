@@ -33,7 +33,7 @@ CHECKS = {
     PLAYBOOKS / "preflight.yml",
     PLAYBOOKS / "operations/deployed.yml",
 }
-#: The callback is loaded. It writes BEGUN, CHANGED, RELEASES, LOST_DATA and OUTCOME, and acts on REFUSED and LOST.
+#: The callback is loaded. It writes BEGUN, CHANGED, LOST_DATA and OUTCOME, and acts on REFUSED and LOST.
 WATCHED = "watched"
 #: A task that may change a host has started under the lock.
 BEGUN = "begun"
@@ -41,7 +41,7 @@ BEGUN = "begun"
 CHANGED = "changed"
 #: The result of the last playbook; empty while a playbook runs.
 OUTCOME = "outcome"
-#: The releases that the run has checked or started, separated by spaces.
+#: The releases that the run has checked or started, once for each task and host, separated by spaces.
 RELEASES = "releases"
 #: The last lines of a run that has found a broker without its data, until the callback has printed them.
 LOST_DATA = "lost-data"
@@ -72,6 +72,13 @@ def write(name: str, text: str = "") -> None:
     directory().mkdir(exist_ok=True)
     (draft := directory() / f"{os.getpid()}.draft").write_text(text)
     draft.replace(directory() / name)
+
+
+def append(name: str, text: str) -> None:
+    """Extend a value. Several workers may do so at once."""
+    directory().mkdir(exist_ok=True)
+    with (directory() / name).open("a") as file:
+        file.write(text)
 
 
 def read(name: str) -> str:

@@ -70,8 +70,6 @@ class CallbackModule(CallbackBase):
         """Note a change, and keep the playbook's description of the state that a failure would leave, which no later task could show."""
         if result.is_changed() and not run_state.is_set(run_state.CHANGED):
             run_state.write(run_state.CHANGED)
-        if result.task.action == "celery_platform.stack.celery_revision" and (release := result.result.get("release")):
-            run_state.write(run_state.RELEASES, " ".join(dict.fromkeys([*run_state.read(run_state.RELEASES).split(), release])))
         if result.task.action == "ansible.builtin.set_fact":
             facts = result.result.get("ansible_facts", {})
             self._failure_note = facts.get("__site_failure_note", self._failure_note)
