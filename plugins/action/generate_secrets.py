@@ -7,17 +7,14 @@ from __future__ import annotations
 
 import base64
 import fnmatch
-import json
-import math
 import os
-import re
 import secrets
 import string
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-import yaml
 from ansible import constants
 from ansible.errors import AnsibleActionFail, AnsibleError
 from ansible.parsing.vault import VaultLib, is_encrypted, parse_vaulttext_envelope
@@ -30,11 +27,12 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories 
     text_files,
     unsaved_vaults,
     vault_files,
+    yaml_edits,
 )
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.variable_files import read, replace
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.yaml_values import Loader
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.yaml_values import Encrypted
 
-#: Length of a secret in characters. 40 letters and digits carry 238 bits.
+#: Length of a secret in characters. 40 letters and digits carry about 238 bits.
 LENGTH = 40
 CHARACTERS = string.ascii_letters + string.digits
 #: The variable that holds, while secrets are rotated, the one before each new one, by the new one.
@@ -42,8 +40,8 @@ PREVIOUS = "site_previous_secrets"
 
 
 def random_secret() -> str:
-    """Return a new random secret."""
-    return "".join(secrets.choice(CHARACTERS) for _ in range(LENGTH))
+    """Return a new random secret. It begins with a letter, so the vault has it without quotes."""
+    return secrets.choice(string.ascii_letters) + "".join(secrets.choice(CHARACTERS) for _ in range(LENGTH - 1))
 
 
 def random_key() -> str:
@@ -56,65 +54,22 @@ def random_value(name: str) -> str | list[str]:
     return [random_key()] if name.endswith("_encryption_keys") else random_secret()
 
 
-def as_yaml(name: str, value: Any) -> str:
-    """Return `name: value` in YAML, with what the value needs of quotes."""
-    # The reader's subclasses of str have no representation in YAML.
-    plain = json.loads(json.dumps({name: value}))
-    mapping: str = yaml.safe_dump(plain, default_flow_style=True, allow_unicode=True, sort_keys=False, width=math.inf)
-    return mapping.strip()[1:-1]
-
-
 def rewritten(text: str, values: Mapping[str, Any], gone: Iterable[str] = ()) -> str:
-    """Return the text of a YAML file with other values for names that it has, further ones at its end, and without some.
-
-    Comments stay.
+    """Return the text of a variable file with these values, and without the variables in `gone`. Comments stay.
 
     Raises:
-        ValueError: if a value is encrypted by itself (`!vault`), or the file is written in a way that its lines cannot be changed.
+        ValueError: if a value is encrypted by itself (`!vault`), or the edit would change other variables too.
     """
     before = read(text)
+    for name in values:
+        if isinstance(before.get(name), Encrypted):
+            raise ValueError(f"encrypts {name} inline. Encrypt the whole file instead, or change that value manually")
     wanted = {name: value for name, value in {**before, **values}.items() if name not in gone}
-    pairs = yaml.compose(text, Loader=Loader).value if before else []
-    for key, value in reversed(pairs):
-        # What is written over several lines ends, to YAML, where the next name begins.
-        written = text[value.start_mark.index : value.end_mark.index]
-        end = value.start_mark.index + len(re.sub(r"(\n[ \t]*(#.*)?)+$", "", written))
-        if key.value in gone:
-            text = text[: key.start_mark.index] + text[end:].partition("\n")[2]
-        elif key.value in values:
-            if value.tag == "!vault":
-                raise ValueError(f"encrypts {key.value} inline. Encrypt the whole file instead, or change that value manually")
-            text = f"{text[: key.start_mark.index]}{as_yaml(key.value, values[key.value])}{text[end:]}"
-    text = filled(text, {name: value for name, value in values.items() if name not in before})
-    if read(text) != wanted:
-        raise ValueError(
-            f"does not use one `name: value` line per variable. Change these variables manually: {', '.join([*values, *gone])}"
-        )
-    return text
-
-
-def filled(text: str, values: Mapping[str, Any]) -> str:
-    """Return the text of a YAML file with a value for each name: on its line `name:`, or in a line at the end.
-
-    Raises:
-        ValueError: if the file is written in a way that lines cannot be added to (`{a: 1}`, or a `...` at its end).
-    """
-    before = read(text)
-    for name, value in values.items():
-        written = as_yaml(name, value)
-        # A comment on the line stays.
-        bare = re.compile(rf"^{re.escape(name)}:[ \t]*?(?=$|[ \t]*#)", re.MULTILINE)
-        text, found = bare.subn(written.replace("\\", "\\\\"), text, count=1)
-        if not found:
-            text = text if text.endswith("\n") or not text else f"{text}\n"
-            text = f"{text}{written}\n"
-    try:
-        after = read(text)
-    except ValueError:
-        after = {}
-    if after != before | values:
-        raise ValueError(f"does not use one `name: value` line per variable. Add these variables manually: {', '.join(values)}")
-    return text
+    with suppress(ValueError):
+        edited = yaml_edits.rewritten(text, before, wanted)
+        if read(edited) == wanted:
+            return edited
+    raise ValueError(f"has a form that only an editor can change. Change these variables manually: {', '.join([*values, *gone])}")
 
 
 def begun(present: Mapping[str, Any], passwords: Sequence[str], keys: Sequence[str], names: Sequence[str]) -> dict[str, Any]:
@@ -179,12 +134,10 @@ class ActionModule(ActionBase):
         missing = [name for name in wanted if present.get(name) is None and name not in elsewhere]
         if missing and not self._task.check_mode:
             values = {name: random_value(name) if wanted[name] is None else wanted[name] for name in missing}
+            # An entry that is copied from the example would override the value in another file.
+            overriding = [] if vault.exists() else [name for name in wanted if name in elsewhere]
             try:
-                text = filled(text_files.decode(content), values)
-                # An entry that is copied from the example would override the value in another file.
-                if not vault.exists() and (overriding := [name for name in wanted if name in elsewhere]):
-                    text = rewritten(text, {}, overriding)
-                content = text_files.encode_like(content, text)
+                content = text_files.encode_like(content, rewritten(text_files.decode(content), values, overriding))
             except ValueError as error:
                 raise AnsibleActionFail(f"{vault} {error}") from None
             vault.parent.mkdir(parents=True, exist_ok=True)

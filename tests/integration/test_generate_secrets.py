@@ -129,7 +129,7 @@ def test_an_encrypted_file_stays_encrypted_with_its_vault_id(inventory: Path, en
     text = ansible_vault("view", "--vault-id", encrypted_with, vault(inventory), folder=inventory.parent)
     assert text.startswith(PRESENT + "vault_two: ")
     # The example's own value, where it has one.
-    assert text.endswith("\nvault_webhook: 'https://hooks.example.org/services'\n")
+    assert text.endswith('\nvault_webhook: "https://hooks.example.org/services"\n')
     assert set(yaml.safe_load(text)) == {"vault_one", "vault_two", "vault_webhook"}
     assert "vault_two" in output
     assert yaml.safe_load(text)["vault_two"] not in output
@@ -213,7 +213,7 @@ def test_values_that_are_encrypted_one_by_one_and_names_of_other_files_stay(inve
     ],
 )
 def test_lines_that_are_there_stay(text: str, kept: str) -> None:
-    result = generate_secrets.filled(text, {"vault_two": VALUE})
+    result = generate_secrets.rewritten(text, {"vault_two": VALUE})
 
     assert result.startswith(f"{kept}vault_two: ")
     assert len(result) == len(kept) + len(f"vault_two: {VALUE}\n")
@@ -222,7 +222,7 @@ def test_lines_that_are_there_stay(text: str, kept: str) -> None:
 def test_a_name_without_value_gets_one_in_its_line() -> None:
     text = "vault_one:\nvault_two:   # second\nvault_three: x\n"
 
-    assert generate_secrets.filled(text, {"vault_one": VALUE, "vault_two": VALUE}) == (
+    assert generate_secrets.rewritten(text, {"vault_one": VALUE, "vault_two": VALUE}) == (
         f"vault_one: {VALUE}\nvault_two: {VALUE}   # second\nvault_three: x\n"
     )
 
@@ -230,13 +230,17 @@ def test_a_name_without_value_gets_one_in_its_line() -> None:
 @pytest.mark.parametrize("value", ["", "https://example.org/a#b", "a: b", "yes", "12", "a\\1 # b", 'quoted "x"', VALUE])
 def test_a_value_is_written_as_what_it_is(value: str) -> None:
     for text in ("", "vault_one:\n"):
-        assert yaml.safe_load(generate_secrets.filled(text, {"vault_one": value})) == {"vault_one": value}
+        assert yaml.safe_load(generate_secrets.rewritten(text, {"vault_one": value})) == {"vault_one": value}
 
 
 @pytest.mark.parametrize("text", ["{vault_one: x}\n", "vault_one: x\n...\n", "--- {vault_one: x}\n"])
-def test_a_file_that_lines_cannot_be_added_to_is_left_as_it_is(text: str) -> None:
-    with pytest.raises(ValueError, match="Add these variables manually: vault_two"):
-        generate_secrets.filled(text, {"vault_two": VALUE})
+def test_secret_is_added_to_other_forms_of_yaml(text: str) -> None:
+    assert yaml.safe_load(generate_secrets.rewritten(text, {"vault_two": VALUE})) == {"vault_one": "x", "vault_two": VALUE}
+
+
+def test_secret_that_another_variable_shares_through_an_alias_is_refused() -> None:
+    with pytest.raises(ValueError, match="Change these variables manually: vault_one"):
+        generate_secrets.rewritten("vault_one: &shared x\nvault_database: *shared\n", {"vault_one": VALUE})
 
 
 def test_an_error_in_the_file_does_not_show_its_secrets(inventory: Path) -> None:
@@ -296,7 +300,8 @@ def test_a_rotation_keeps_what_was_beside_what_is_new() -> None:
     present = generate_secrets.read(IN_USE)
     values = generate_secrets.begun(present, ["old-one", "{{ old"], ["key-1", "key-0"], ["*"])
     text = generate_secrets.rewritten(IN_USE, values)
-    both = yaml.safe_load(text)
+    both = generate_secrets.read(text)
+    assert '!unsafe "{{ old"' in text
     assert both["site_previous_secrets"] == {both["vault_one"]: "old-one", both["vault_two"]: "{{ old", both["vault_keys"][2]: "key-1"}
     assert both["vault_keys"][:2] == ["key-1", "key-0"]
     assert len({both["vault_one"], both["vault_two"], "old-one", "{{ old"}) == 4
