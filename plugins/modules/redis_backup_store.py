@@ -35,7 +35,7 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.backups import archive
-from ..module_utils.redis.client import sync_directory
+from ..module_utils.host.safe_paths import sync_directory
 
 
 def read_index(path: Path) -> dict[str, dict[str, int]]:

@@ -163,6 +163,15 @@ def rename(source: str | Path, target: str | Path) -> None:
         os.rename(old, new)
 
 
+def sync_directory(directory: Path) -> None:
+    """Flush a directory's entries to disk."""
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
 def remove(path: str | Path) -> None:
     """Remove a file, link or directory tree, if it exists."""
     if os.path.lexists(path):

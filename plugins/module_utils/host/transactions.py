@@ -16,19 +16,11 @@ from . import safe_paths
 TRANSACTIONS = "/var/lib/celery-platform/transactions"
 
 
-def _sync(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
-
-
 def _copy(source: Path, partial: Path, target: Path) -> None:
     """Copy a file or link atomically, with its owner, mode and modification time."""
     safe_paths.copy(source, partial)
     safe_paths.rename(partial, target)
-    _sync(target.parent)
+    safe_paths.sync_directory(target.parent)
 
 
 class Transaction:

@@ -403,14 +403,5 @@ def write_file(path: str, content: str, owner: tuple[int, int], check: bool = Fa
         os.fchmod(file.fileno(), 0o640)
         os.fsync(file.fileno())
     safe_paths.rename(partial, path)
-    sync_directory(partial.parent)
+    safe_paths.sync_directory(partial.parent)
     return True
-
-
-def sync_directory(directory: Path) -> None:
-    """Flush a directory's entries to disk. Raises OSError if that fails."""
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

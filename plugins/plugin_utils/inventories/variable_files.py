@@ -12,6 +12,7 @@ from typing import Any
 from ansible.errors import AnsibleError
 from ansible.parsing.vault import is_encrypted
 
+from ...module_utils.host.safe_paths import sync_directory
 from ..paths import shown
 from . import text_files, yaml_edits
 from .vault_keys import UNLOCK_ADVICE, Key, decrypt
@@ -61,11 +62,7 @@ def replace(path: Path, content: bytes) -> None:
     except BaseException:
         Path(name).unlink(missing_ok=True)
         raise
-    folder = os.open(path.parent, os.O_RDONLY)
-    try:
-        os.fsync(folder)
-    finally:
-        os.close(folder)
+    sync_directory(path.parent)
 
 
 class VariableFile:

@@ -14,7 +14,8 @@ import sys
 import time
 from pathlib import Path
 
-from redis_client import DAMAGED, aof_manifest, configuration, incremental_files, settings_of, sync_directory, write_file
+from redis_client import DAMAGED, aof_manifest, configuration, incremental_files, settings_of, write_file
+from safe_paths import sync_directory
 
 #: Copies of damaged files that are kept.
 COPIES = 3
