@@ -20,10 +20,6 @@ author: Celery Platform
 """
 
 RETURN = r"""
-joined:
-  description: The node whose cluster was joined, or an empty string.
-  returned: success
-  type: str
 marker:
   description: The file to remove after the role's remaining steps. Empty unless this run has completed a join.
   returned: success
@@ -138,7 +134,7 @@ def main() -> None:
             done = due and joining.add_replicas(rabbit)
     except (OSError, RabbitError) as error:
         module.fail_json(msg=str(error))
-    module.exit_json(changed=due, joined=target, marker=joining.MARKER if done else "")
+    module.exit_json(changed=due, marker=joining.MARKER if done else "")
 
 
 if __name__ == "__main__":

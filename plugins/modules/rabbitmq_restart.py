@@ -34,10 +34,6 @@ because:
   returned: success
   type: list
   elements: str
-upgraded:
-  description: Whether the packages were upgraded.
-  returned: success
-  type: bool
 """
 
 import os
@@ -249,7 +245,7 @@ def converge(module: AnsibleModule, transaction: Transaction) -> dict[str, objec
         if due:
             restart(module, transaction, upgrade, PORT_MAPPER_SERVICE in outdated)
         transaction.commit()
-    return {"changed": stopped or disabled or due, "because": newer, "upgraded": upgrade}
+    return {"changed": stopped or disabled or due, "because": newer}
 
 
 def main() -> None:

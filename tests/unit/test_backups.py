@@ -5,12 +5,17 @@ import os
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.backups import archive
 from ansible_collections.celery_platform.stack.plugins.modules import redis_backup_record, redis_backup_store
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.identity.backups import backups_in, file_name
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import backup_reports as backups
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.backup import RefusedError, combine
 
 from support import preflight
 
 NOW, HOUR = 1_800_000_000, 3600
+
+
+def files_in(folder):
+    return [str(backup.path) for backup in backups_in([folder])]
 
 
 @pytest.mark.parametrize(
@@ -33,7 +38,7 @@ NOW, HOUR = 1_800_000_000, 3600
 )
 def test_health_by_age_in_hours(tmp_path, deployed, recorded, location, files, problem):
     for age in files:
-        archive.write(tmp_path / backups.backup_name(NOW - age * HOUR), {}, {})
+        archive.write(tmp_path / file_name(NOW - age * HOUR), {}, {})
     record = {
         "deployed": NOW - deployed * HOUR,
         "last": 0 if recorded is None else NOW - recorded * HOUR,
@@ -41,10 +46,10 @@ def test_health_by_age_in_hours(tmp_path, deployed, recorded, location, files, p
     }
     records = [{"deployed": NOW, "last": 0, "location": ""}, record]
 
-    problems = backups.backup_health(records, str(tmp_path), 26 * HOUR, NOW)["problems"]
+    problems = backups.backup_health(records, str(tmp_path), 26 * HOUR, NOW, files_in(tmp_path))["problems"]
 
     assert [problem in text for text in problems] == ([True] if problem else [])
-    assert backups.backup_health(records, str(tmp_path), 0, NOW)["problems"] == []
+    assert backups.backup_health(records, str(tmp_path), 0, NOW, files_in(tmp_path))["problems"] == []
 
 
 def test_record_keeps_the_first_deployment_time_and_the_last_backup(tmp_path):
@@ -72,11 +77,11 @@ def store(folder, time, queued=0, results=0, keep=2, uploads=False):
     """Store a backup; return the times of the remaining backups, and the warnings."""
     (folder / ".partial").mkdir()
     warnings = []
-    arguments = {"src": folder / ".partial", "dest": folder / backups.backup_name(time), "older": backups.backup_files(str(folder))}
+    arguments = {"src": folder / ".partial", "dest": folder / file_name(time), "older": files_in(folder)}
     arguments |= {"manifest": {"saved": {"shop": {"queued": queued, "results": results}}, "parts": []}}
     arguments |= {"keep": keep, "index": folder / ".contents.json", "uploads": uploads}
     redis_backup_store.store(arguments, warnings.append)
-    return [backups.backup_time(path) for path in backups.backup_files(str(folder))], "\n".join(warnings)
+    return [backups.backup_time(path) for path in files_in(folder)], "\n".join(warnings)
 
 
 def test_empty_backups_do_not_replace_the_last_backup_with_data(tmp_path):
@@ -88,15 +93,15 @@ def test_empty_backups_do_not_replace_the_last_backup_with_data(tmp_path):
 
     times, warnings = store(tmp_path, 5)
     assert times == [5, 4, 2, 1]
-    assert f"Kept {tmp_path / backups.backup_name(1)}" in warnings
-    assert f"Removed the old backup {tmp_path / backups.backup_name(3)}" in warnings
+    assert f"Kept {tmp_path / file_name(1)}" in warnings
+    assert f"Removed the old backup {tmp_path / file_name(3)}" in warnings
 
     assert store(tmp_path, 6, queued=1, results=1)[0] == [6, 5]
     assert (tmp_path / "redis-by-hand.rdb.age").exists()
 
 
 def test_backup_of_an_earlier_release_counts_as_not_empty(tmp_path):
-    (tmp_path / backups.backup_name(1)).write_bytes(archive.AGE_HEADER)
+    (tmp_path / file_name(1)).write_bytes(archive.AGE_HEADER)
 
     assert store(tmp_path, 2, keep=0)[0] == [2, 1]
 
@@ -127,12 +132,12 @@ def test_replica_with_a_later_version_is_not_chosen():
 )
 def test_damaged_or_unsent_backup_does_not_count(tmp_path, damage, problem, location):
     store(tmp_path, NOW, uploads=problem == "not uploaded")
-    path = tmp_path / backups.backup_name(NOW)
+    path = tmp_path / file_name(NOW)
     path.write_bytes(damage(path.read_bytes()))
     last = 0 if problem == "not uploaded" else NOW
     record = {"deployed": NOW, "last": last, "location": backups.backup_location(str(tmp_path)) if location == "here" else location}
 
-    health = backups.backup_health([record], str(tmp_path), HOUR, NOW)
+    health = backups.backup_health([record], str(tmp_path), HOUR, NOW, files_in(tmp_path))
 
     assert health["summary"] == "Last backup: none"
     assert problem in health["problems"][0]
@@ -141,10 +146,12 @@ def test_damaged_or_unsent_backup_does_not_count(tmp_path, damage, problem, loca
 def test_uploaded_copy_of_the_directory_counts_on_a_new_controller(tmp_path):
     store(tmp_path, NOW, uploads=True)
 
-    health = backups.backup_health([{"deployed": NOW, "last": NOW, "location": "lost controller"}], str(tmp_path), HOUR, NOW)
+    health = backups.backup_health(
+        [{"deployed": NOW, "last": NOW, "location": "lost controller"}], str(tmp_path), HOUR, NOW, files_in(tmp_path)
+    )
 
     assert health["problems"] == []
-    assert backups.backup_name(NOW) in health["summary"]
+    assert file_name(NOW) in health["summary"]
 
 
 @pytest.mark.parametrize(

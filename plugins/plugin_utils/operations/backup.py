@@ -8,7 +8,8 @@ from typing import Any
 from ...module_utils.backups.archive import REDIS_PART
 from ...module_utils.backups.data_identity import TITLES
 from ..commands import command
-from .backup_reports import backup_location, backup_name, backup_source, manifest_lines
+from ..identity.backups import file_name
+from .backup_reports import backup_location, backup_source, manifest_lines
 from .options import RefusedError
 
 Facts = Mapping[str, Any]
@@ -90,7 +91,7 @@ def plan(
         "applications": {found[0]: name for name, found in hosts.items() if found},
         "time": int(now),
         "deployment": deployment,
-        "path": f"{folder}/{backup_name(int(now), deployment)}",
+        "path": f"{folder}/{file_name(int(now), deployment)}",
         "location": location,
         "warning": "" if location else vanishes,
         "check_text": f"Check mode: no backup was created. The data on {', '.join(filter(None, sources.values()))} would go to {folder}.",

@@ -12,7 +12,7 @@ from typing import Any
 from ...module_utils.backups import archive
 from ...module_utils.host.text import duration, table
 from ..commands import command
-from ..identity.backups import Backup, backups_in, file_name
+from ..identity.backups import Backup
 
 KINDS = {
     "queued": "queued",
@@ -30,19 +30,9 @@ CLOCK_SKEW = 3600
 Counts = Mapping[str, Mapping[str, int]]
 
 
-def backup_name(time: float, deployment: str = "") -> str:
-    """Return the file name of a deployment's backup that was taken at this time."""
-    return file_name(time, deployment)
-
-
 def backup_time(path: str) -> int:
     """Return the time in a backup's file name, or 0 if `celery-stack backup` did not name the file."""
     return Backup.at(Path(path)).time
-
-
-def backup_files(directory: str) -> list[str]:
-    """Return the paths of the backups in a directory, newest first."""
-    return [str(backup.path) for backup in backups_in([Path(directory)])]
 
 
 def backup_location(directory: str) -> str:
@@ -81,7 +71,7 @@ def _newest_usable(files: Sequence[str], recorded: int) -> tuple[str, dict[str, 
 
 
 def backup_health(
-    records: Sequence[Mapping[str, Any]], directory: str, max_age: int, now: float, files: Sequence[str] | None = None, former: str = ""
+    records: Sequence[Mapping[str, Any]], directory: str, max_age: int, now: float, files: Sequence[str], former: str = ""
 ) -> dict[str, Any]:
     """Return a `summary` line and the `problems` of the backups.
 
@@ -90,11 +80,10 @@ def backup_health(
         directory: the backup directory on this controller.
         max_age: seconds after which a backup is overdue; 0 for never.
         now: the current time.
-        files: the backups that count, newest first. By default, all in the directory.
+        files: the backups that count, newest first.
         former: the newest backup from before all hosts were replaced.
     """
     record = max(records, key=lambda one: one["last"])
-    files = backup_files(directory) if files is None else files
     # A file that is dated in the future would hide every missed backup.
     newest, flawed = _newest_usable([file for file in files if backup_time(file) <= now + CLOCK_SKEW], record["last"])
     advice = f"Run `{command('backup')}`, and check its cron job."

@@ -18,9 +18,9 @@ from kombu.utils.url import parse_url
 from celery_platform._brokers.publishing import given_producer
 from celery_platform._compat import conf, extensions
 from celery_platform._core import patches
+from celery_platform._core.urls import DEFAULT_PORTS
 from celery_platform.settings import Settings
 
-DEFAULT_PORTS = {"redis": 6379, "rediss": 6379, "sentinel": 26379, "amqp": 5672, "pyamqp": 5672, "amqps": 5671}
 #: The Celery setting behind each argument of a connection that the deployment may have overridden.
 ARGUMENTS = {"ssl": "broker_use_ssl", "login_method": "broker_login_method"}
 #: The setting from which each method of Celery takes its default URL.

@@ -11,7 +11,6 @@ so that later tasks stay available to other workers.
 
 from __future__ import annotations
 
-import logging
 import math
 import time
 from collections import deque
@@ -47,7 +46,6 @@ if TYPE_CHECKING:
     from celery.worker.consumer import Consumer
     from kombu.asynchronous.timer import Entry
 
-logger = logging.getLogger("celery_platform.resilience")
 
 #: Seconds between two checks for ended tasks, between two searches for other workers' lanes, and between two reports to the exporter.
 TICK, REFRESH_INTERVAL, REPORT_INTERVAL = 0.1, 1, 5
