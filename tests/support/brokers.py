@@ -76,7 +76,8 @@ def running_rabbitmq(folder: Path, settings: str, name: str = "") -> Iterator[Ca
         "RABBITMQ_MNESIA_BASE": str(folder / "mnesia"),
         "RABBITMQ_LOG_BASE": str(folder / "log"),
         "RABBITMQ_ENABLED_PLUGINS_FILE": str(folder / "enabled_plugins"),
-        "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "+S 1:1 +sbwt none",
+        # RabbitMQ would bind the only scheduler of every node to the first core.
+        "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "+S 1:1 +sbwt none +stbt u",
         # Idle schedulers of rabbitmqctl would otherwise spin, at the expense of parallel tests.
         "ERL_FLAGS": "+sbwt none +sbwtdcpu none +sbwtdio none -start_epmd false -kernel inet_dist_use_interface {127,0,0,1}",
     }

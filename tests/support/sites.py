@@ -8,7 +8,7 @@ import subprocess
 import sys
 import urllib.request
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -22,6 +22,10 @@ from celery_platform.settings import load_settings
 from support import fork_server
 from support.ports import free_port as free_port
 from support.waiting import wait_for as wait_for
+
+CELERY = ("celery", "-A", "celery_platform.worker:app")
+CLI = ("python", "-m", "celery_platform.cli")
+Process = subprocess.Popen[bytes] | fork_server.Fork
 
 
 class Site:
@@ -43,6 +47,8 @@ class Site:
         self.folder = folder
         self.credentials = folder / credentials
         self.credentials.mkdir()
+        #: Whether commands may start as forks of a server. A test of imports or of memory needs new processes.
+        self.may_fork = True
         self.environment = {
             "CELERY_PLATFORM_APPLICATION": "shop:app",
             "CREDENTIALS_DIRECTORY": str(self.credentials),
@@ -67,27 +73,34 @@ class Site:
 
     def run(self, *command: str, check: bool = True, **options: Any) -> subprocess.CompletedProcess[str]:
         """Run a command of the virtual environment as the services run."""
-        program = Path(sys.executable).with_name(command[0])
         environment = os.environ | self.environment
-        run = subprocess.run([program, *command[1:]], env=environment, cwd=self.folder, text=True, capture_output=True, **options)
+        if options.keys() <= {"input", "timeout"} and self._can_fork(command, environment):
+            run = fork_server.run(command, self.folder, environment, **options)
+        else:
+            program = Path(sys.executable).with_name(command[0])
+            run = subprocess.run([program, *command[1:]], env=environment, cwd=self.folder, text=True, capture_output=True, **options)
         assert not check or run.returncode == 0, run.stdout + run.stderr
         return run
 
+    def start(self, *command: str, log: str = "", process_group: int | None = None, **variables: str) -> Process:
+        """Start a command with further environment variables. Its output goes to the site's file `log`, or else to the test's output."""
+        environment = os.environ | self.environment | variables
+        with ExitStack() as files:
+            stdin = files.enter_context(Path(os.devnull).open()).fileno()
+            output = files.enter_context((self.folder / log).open("ab")).fileno() if log else 2
+            if self._can_fork(command, environment):
+                return fork_server.Fork(command, self.folder, environment, [stdin, output, output], process_group)
+            program, streams = Path(sys.executable).parent / command[0], {"stdin": stdin, "stdout": output, "stderr": output}
+            return subprocess.Popen([program, *command[1:]], env=environment, cwd=self.folder, process_group=process_group, **streams)
+
+    def _can_fork(self, command: tuple[str, ...], environment: dict[str, str]) -> bool:
+        return self.may_fork and fork_server.can_run(command, self.folder, environment)
+
     @contextmanager
-    def worker(self, *arguments: str) -> Iterator[subprocess.Popen[bytes]]:
-        """Run a worker until the block ends (or it is killed in it); `self.log()` is what it printed."""
-        command = [
-            Path(sys.executable).with_name("celery"),
-            "-A",
-            "celery_platform.worker:app",
-            "worker",
-            "--loglevel=INFO",
-            "--concurrency=1",
-            *arguments,
-        ]
+    def worker(self, *arguments: str) -> Iterator[Process]:
+        """Run a worker until the block ends, unless the test kills it earlier. Its output goes to `self.log()`."""
         start = len(self.log())
-        with (self.folder / "worker.log").open("ab") as log:
-            worker = subprocess.Popen(command, env=os.environ | self.environment, cwd=self.folder, stdout=log, stderr=log)
+        worker = self.start(*CELERY, "worker", "--loglevel=INFO", "--concurrency=1", *arguments, log="worker.log")
         try:
             try:
                 wait_for("a ready worker", lambda: " ready." in self.log()[start:] or worker.poll() is not None, seconds=90)
@@ -106,11 +119,9 @@ class Site:
                     worker.wait()
 
     @contextmanager
-    def background(self, *command: str, **variables: str) -> Iterator[subprocess.Popen[bytes]]:
+    def background(self, *command: str, **variables: str) -> Iterator[Process]:
         """Run a command until the block ends, and then kill its processes. Its output goes to `self.log()`."""
-        program, environment = Path(sys.executable).parent / command[0], os.environ | self.environment | variables
-        with (self.folder / "worker.log").open("ab") as log:
-            process = subprocess.Popen([program, *command[1:]], env=environment, cwd=self.folder, stdout=log, stderr=log, process_group=0)
+        process = self.start(*command, log="worker.log", process_group=0, **variables)
         try:
             yield process
         finally:
@@ -120,10 +131,9 @@ class Site:
 
     @contextmanager
     def flower(self, *arguments: str) -> Iterator[Callable[[str], str]]:
-        """Run Flower until the block ends; yield what returns a page, or nothing where there is none (yet); its log is `flower.log`."""
+        """Run Flower, with the log `flower.log`. Yield a function that returns a page, or an empty string if the request fails."""
         port = free_port()
-        monitor = "celery_platform.monitor:app"
-        command = [Path(sys.executable).with_name("celery"), "-A", monitor, "flower", "--address=127.0.0.1", f"--port={port}", *arguments]
+        command = ["celery", "-A", "celery_platform.monitor:app", "flower", "--address=127.0.0.1", f"--port={port}", *arguments]
 
         def get(path: str) -> str:
             try:
@@ -132,10 +142,8 @@ class Site:
             except OSError:
                 return ""
 
-        with (
-            (self.folder / "flower.log").open("wb") as log,
-            subprocess.Popen(command, env=os.environ | self.environment, cwd=self.folder, stdout=log, stderr=log) as flower,
-        ):
+        (self.folder / "flower.log").unlink(missing_ok=True)
+        with self.start(*command, log="flower.log") as flower:
             try:
                 wait_for("Flower", lambda: get("healthcheck"), seconds=60)
                 yield get
@@ -163,9 +171,6 @@ class Site:
 
 def cli(site: Site, *arguments: str, status: int = 0, **options: Any) -> subprocess.CompletedProcess[str]:
     """Run the command `celery-platform` as an operator does; raise AssertionError if it ends with another status."""
-    if options.keys() <= {"input", "timeout"} and fork_server.can_run(site.folder, site.environment):
-        run = fork_server.run(arguments, site.folder, os.environ | site.environment, **options)
-    else:
-        run = site.run("python", "-m", "celery_platform.cli", *arguments, check=False, **options)
+    run = site.run(*CLI, *arguments, check=False, **options)
     assert run.returncode == status, run.stdout + run.stderr
     return run

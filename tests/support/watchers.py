@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import os
 import ssl
-import subprocess
-import sys
 import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -17,7 +14,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from support import permissions
 from support.managers import Manager
-from support.sites import Site, free_port, wait_for
+from support.sites import CLI, Process, Site, free_port, wait_for
 
 USER, PASSWORD = permissions.MONITORING, permissions.PASSWORD
 
@@ -58,7 +55,7 @@ def slow():
 class Exporter:
     """A running exporter, and what it tells."""
 
-    def __init__(self, port: int, process: subprocess.Popen[bytes], log: Path, context: ssl.SSLContext | None) -> None:
+    def __init__(self, port: int, process: Process, log: Path, context: ssl.SSLContext | None) -> None:
         self.process = process
         self.log = log
         self.context = context
@@ -93,9 +90,7 @@ class Exporter:
 def running(site: Site, *options: str, context: ssl.SSLContext | None = None) -> Iterator[Exporter]:
     """Run an exporter as its unit would."""
     port, manager, log = free_port(), Manager(site.folder), site.folder / "exporter.log"
-    command = [sys.executable, "-m", "celery_platform.cli", "exporter", f"--listen=127.0.0.1:{port}", *options]
-    environment = os.environ | site.environment | {"NOTIFY_SOCKET": manager.address}
-    with log.open("ab") as out, subprocess.Popen(command, env=environment, cwd=site.folder, stdout=out, stderr=out) as process:
+    with site.start(*CLI, "exporter", f"--listen=127.0.0.1:{port}", *options, log=log.name, NOTIFY_SOCKET=manager.address) as process:
         try:
             wait_for("READY", lambda: manager.last("READY=1") or process.poll() is not None)
             assert process.poll() is None, log.read_text()

@@ -2,21 +2,17 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import IO
 
 import pytest
 import redis
 
 from support.liveness import wait_for_signs
 from support.managers import Manager
-from support.sites import Site, wait_for
+from support.sites import CELERY, Process, Site, wait_for
 from support.targets import slow_cases
 
 SHOP = """
@@ -39,16 +35,12 @@ def shop(site: Site, redis_url: str) -> Site:
 
 
 @contextmanager
-def beat(
-    site: Site, folder: Path, scheduler: str = "redbeat.RedBeatScheduler", log: IO[bytes] | None = None
-) -> Iterator[tuple[subprocess.Popen[bytes], Manager]]:
-    """Run a beat that looks at its schedule at least every second, and reports to a manager of its own."""
+def beat(site: Site, folder: Path, scheduler: str = "redbeat.RedBeatScheduler", log: str = "") -> Iterator[tuple[Process, Manager]]:
+    """Run a beat that checks its schedule at least every second, and reports to its own service manager."""
     folder.mkdir()
     manager = Manager(folder)
-    command = [Path(sys.executable).with_name("celery"), "-A", "celery_platform.worker:app", "beat", "--max-interval=1", "--pidfile="]
-    environment = os.environ | site.environment | {"NOTIFY_SOCKET": manager.address, "WATCHDOG_USEC": f"{WATCHDOG}000000"}
-    command += [f"--scheduler={scheduler}"]
-    with subprocess.Popen(command, env=environment, cwd=site.folder, stdout=log, stderr=log) as process:
+    command = [*CELERY, "beat", "--max-interval=1", "--pidfile=", f"--scheduler={scheduler}"]
+    with site.start(*command, log=log, NOTIFY_SOCKET=manager.address, WATCHDOG_USEC=f"{WATCHDOG}000000") as process:
         try:
             wait_for("READY", lambda: manager.last("READY=1"))
             yield process, manager
@@ -56,26 +48,26 @@ def beat(
             process.kill()
 
 
-def test_a_beat_alone_is_not_asked_for_a_lock(shop: Site, tmp_path: Path) -> None:
-    with (tmp_path / "log").open("wb") as log, beat(shop, tmp_path / "alone", "celery.beat.PersistentScheduler", log) as (_, manager):
+def test_single_beat_needs_no_lock(shop: Site, tmp_path: Path) -> None:
+    with beat(shop, tmp_path / "alone", "celery.beat.PersistentScheduler", "beat.log") as (_, manager):
         wait_for("a tick", lambda: manager.last(ACTIVE))
-    assert "Traceback" not in (tmp_path / "log").read_text()
+    assert "Traceback" not in (shop.folder / "beat.log").read_text()
 
 
 @pytest.mark.parametrize(
-    ("own", "told"),
+    ("own", "warnings"),
     [
         # Fails without Django's settings.
         ("django_celery_beat.schedulers:DatabaseScheduler", 1),
         *slow_cases(("redbeat.RedBeatScheduler", 1), ("celery.beat:PersistentScheduler", 0)),
     ],
 )
-def test_a_scheduler_of_the_application_that_does_not_run_is_told_once(shop: Site, tmp_path: Path, own: str, told: int) -> None:
+def test_overridden_scheduler_is_reported_once(shop: Site, tmp_path: Path, own: str, warnings: int) -> None:
     shop.write(f"{SHOP}app.conf.beat_scheduler = {own!r}\n")
-    with (tmp_path / "log").open("wb") as log, beat(shop, tmp_path / "beat", "celery.beat.PersistentScheduler", log) as (_, manager):
+    with beat(shop, tmp_path / "beat", "celery.beat.PersistentScheduler", "beat.log") as (_, manager):
         wait_for("a tick", lambda: manager.last(ACTIVE))
-    text = (tmp_path / "log").read_text()
-    assert text.count("overrides the application's beat_scheduler") == text.count(f"PersistentScheduler instead of {own}") == told
+    text = (shop.folder / "beat.log").read_text()
+    assert text.count("overrides the application's beat_scheduler") == text.count(f"PersistentScheduler instead of {own}") == warnings
 
 
 @pytest.mark.promise("The active beat dies")

@@ -2,19 +2,15 @@
 
 import contextlib
 import json
-import os
 import signal
-import subprocess
-import sys
 from collections import Counter
-from pathlib import Path
 
 import pytest
 import redis
 
 from support.liveness import wait_for_signs
 from support.managers import Manager
-from support.sites import wait_for
+from support.sites import CELERY, wait_for
 
 ACTIVE, STANDBY = "STATUS=Next task", "STATUS=Standing by"
 LOCK = "shop:redbeat::lock"
@@ -67,8 +63,7 @@ def beat(site, tmp_path):
             variables = {"NOTIFY_SOCKET": manager.address, "WATCHDOG_USEC": "9000000", "BEAT_DEFAULT_OPTIONS": defaults}
             variables |= {} if locked is None else {"BEAT_LOCKED_SCHEDULER": locked}
             options = options or ("--scheduler=redbeat.RedBeatScheduler", "--max-interval=1")
-            command = [Path(sys.executable).with_name("celery"), "-A", "celery_platform.worker:app", "beat", f"--schedule={name}", *options]
-            process = stack.enter_context(subprocess.Popen(command, env=os.environ | site.environment | variables, cwd=site.folder))
+            process = stack.enter_context(site.start(*CELERY, "beat", f"--schedule={name}", *options, **variables))
             stack.callback(process.kill)
             wait_for("READY", lambda: manager.last("READY=1") or process.poll() is not None, seconds=120)
             assert process.poll() is None

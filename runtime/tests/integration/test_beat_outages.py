@@ -2,14 +2,10 @@
 
 import contextlib
 import json
-import os
 import signal
 import sqlite3
-import subprocess
-import sys
 import time
 from datetime import UTC, datetime
-from pathlib import Path
 
 import pytest
 import redis
@@ -19,7 +15,7 @@ from support.brokers import lasting_redis
 from support.managers import Manager
 from support.outages import alarm, without_majority
 from support.released_runtime import released_runtime
-from support.sites import free_port, wait_for
+from support.sites import CELERY, free_port, wait_for
 from support.targets import slow_cases
 
 __all__ = ["alarm"]
@@ -97,11 +93,9 @@ class Shop:
         folder.mkdir()
         manager, scheduler = Manager(folder), SCHEDULERS[self.scheduler]
         variables |= {"NOTIFY_SOCKET": manager.address, "HOME": str(folder)} | ({} if alone else {"BEAT_LOCKED_SCHEDULER": scheduler})
-        command = [Path(sys.executable).with_name("celery"), "-A", "celery_platform.worker:app", "beat", "--max-interval=1", "-l", "INFO"]
+        command = [*CELERY, "beat", "--max-interval=1", "-l", "INFO"]
         command += [f"--scheduler={scheduler}", f"--schedule={'schedule' if alone else folder / 'schedule'}"]
-        log = self.stack.enter_context((self.site.folder / "beat.log").open("ab"))
-        options = {"env": os.environ | self.site.environment | variables, "cwd": self.site.folder, "stdout": log, "stderr": log}
-        process = self.stack.enter_context(subprocess.Popen(command, **options))
+        process = self.stack.enter_context(self.site.start(*command, log="beat.log", **variables))
         self.stack.callback(process.kill)
         process.manager = manager
         self.wait(status, lambda: manager.last(status))

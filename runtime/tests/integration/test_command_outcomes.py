@@ -1,9 +1,6 @@
 """During a broker outage, a command's write is done, not done or reported as unknown, and its read is complete or says otherwise."""
 
 import json
-import os
-import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
@@ -18,7 +15,7 @@ from celery_platform.exceptions import OutcomeUnknown
 from support.outages import alarm, without_majority
 from support.sentinels import Servers
 from support.shop import SHOP, letter, shop, store_of
-from support.sites import cli, wait_for
+from support.sites import CELERY, CLI, cli, wait_for
 from support.targets import only_in_test_all, slow_cases
 
 __all__ = ["alarm", "shop"]
@@ -220,13 +217,8 @@ def test_redis_with_a_failing_disk_refuses_writes_and_reads_say_so(site, replica
 def test_periodic_run_during_an_alarm_sends_nothing(shop, alarm):
     shop.write(SHOP + "app.conf.beat_schedule = {'daily': {'task': 'works', 'schedule': 86400}}\n")
     store_of(shop.producer()).add(letter())
-    command = [sys.executable, "-m", "celery", "-A", "celery_platform.worker:app", "beat"]
-    with subprocess.Popen(command, cwd=shop.folder, env=os.environ | shop.environment) as beat:
-        try:
-            listing = "python", "-m", "celery_platform.cli", "periodic", "list"
-            wait_for("beat's report", lambda: "daily" in shop.run(*listing, check=False).stdout, seconds=90, every=2)
-        finally:
-            beat.kill()
+    with shop.background(*CELERY, "beat"):
+        wait_for("beat's report", lambda: "daily" in shop.run(*CLI, "periodic", "list", check=False).stdout, seconds=90, every=0.5)
     with alarm():
         assert "alarm" in run(shop, "periodic run daily", NOT_DONE).stderr
     assert_untouched(shop)

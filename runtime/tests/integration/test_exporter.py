@@ -8,7 +8,6 @@ import signal
 import socket
 import ssl
 import subprocess
-import sys
 import threading
 import time
 import urllib.error
@@ -25,7 +24,7 @@ from celery import Celery
 from celery_platform._exporter.receiver import receive
 from support.managers import Manager
 from support.sentinels import MASTER, Servers
-from support.sites import Site, cli, free_port, wait_for
+from support.sites import CELERY, Site, cli, free_port, wait_for
 from support.targets import on_redis_first, only_in_test_all
 from support.watchers import PASSWORD, SHOP, USER, monitoring, running, sites
 
@@ -115,11 +114,11 @@ def test_it_tells_what_happens(sites: tuple[Site, Site]) -> None:
 
 @pytest.mark.parametrize("sites", ["redis"], indirect=True)
 @only_in_test_all
-def test_the_active_beat_tells_its_ticks_and_one_that_stands_by_does_not(sites: tuple[Site, Site], tmp_path: Path) -> None:
+def test_only_the_active_beat_reports_its_ticks(sites: tuple[Site, Site], tmp_path: Path) -> None:
     shop, monitor = sites
     shop.write(f"{SHOP}\nfrom celery_platform._beat import ticks\nticks.EVENT_INTERVAL = 2\n")
     seen: list[dict[str, Any]] = []
-    command = [Path(sys.executable).with_name("celery"), "-A", "celery_platform.worker:app", "beat", "--max-interval=1", "--pidfile="]
+    command = [*CELERY, "beat", "--max-interval=1", "--pidfile=", "--scheduler=redbeat.RedBeatScheduler"]
     beats = []
     with running(monitor) as metrics, shop.producer().connection_for_read() as connection:
         try:
@@ -127,9 +126,7 @@ def test_the_active_beat_tells_its_ticks_and_one_that_stands_by_does_not(sites: 
                 folder = tmp_path / name
                 folder.mkdir()
                 manager = Manager(folder)
-                environment = os.environ | shop.environment | {"NOTIFY_SOCKET": manager.address, "WATCHDOG_USEC": "3000000"}
-                started = subprocess.Popen([*command, "--scheduler=redbeat.RedBeatScheduler"], env=environment, cwd=shop.folder)
-                beats.append(started)
+                beats.append(shop.start(*command, NOTIFY_SOCKET=manager.address, WATCHDOG_USEC="3000000"))
                 wait_for(name, lambda: manager.last("STATUS=Next task" if len(beats) == 1 else "STATUS=Standing by"))  # noqa: B023
             receiver = shop.producer().events.Receiver(connection, handlers={"beat-tick": seen.append})
             threading.Thread(target=receiver.capture, daemon=True).start()

@@ -1,10 +1,7 @@
 """Each row of the table in docs/explanation/full-redis.md, on a Redis that was full before the worker started, with the roles' users."""
 
 import json
-import os
 import re
-import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
@@ -14,7 +11,7 @@ from celery import VERSION, chord
 
 from support import REPOSITORY, permissions
 from support.sentinels import MASTER, Servers
-from support.sites import Site, cli, wait_for
+from support.sites import CELERY, Site, cli, wait_for
 from support.watchers import running
 
 MIB = 2**20
@@ -150,9 +147,7 @@ class Incident:
     @contextmanager
     def beat(self, name, *options, **variables):
         """Run beat, and enter the block when the worker has run two of its tasks."""
-        command = [sys.executable, "-m", "celery", "-A", "celery_platform.worker:app", "beat", "--max-interval=1", *options]
-        environment = os.environ | self.site.environment | {"BEAT": name, "HOME": str(self.site.folder)} | variables
-        with subprocess.Popen(command, env=environment, cwd=self.site.folder) as process:
+        with self.site.start(*CELERY, "beat", "--max-interval=1", *options, BEAT=name, HOME=str(self.site.folder), **variables) as process:
             try:
                 self.wait("periodic tasks", lambda: sum(f'"result": "{name}"'.encode() in text for text in self.stored_results()) > 1)
                 yield

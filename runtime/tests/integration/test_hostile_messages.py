@@ -61,6 +61,7 @@ def peak(pid: int) -> int:
 @pytest.mark.parametrize("count", [100, pytest.param(3000, marks=only_in_test_all)])
 @pytest.mark.promise("The message is malformed")
 def test_no_message_ends_a_worker(shop: Site, count: int) -> None:
+    shop.may_fork = False
     hostile = Hostile(int(os.environ.get("SEED", "1")))
     app, store = shop.producer(), store_of(shop.producer())
     some, good, sent = messages(count, hostile), [], 0
@@ -199,6 +200,7 @@ def bomb() -> bytes:
 
 @pytest.mark.parametrize("shop", ["redis"], indirect=True)
 def test_message_is_decompressed_within_a_bound(shop: Site, bomb: bytes) -> None:
+    shop.may_fork = False
     app = shop.producer()
     message: dict[str, Any] = {"headers": {"task": "echo", "id": "bomb", "compression": "bzip2"}, "body": bomb}
     message |= {"type": "application/json", "encoding": "utf-8", "properties": {}}

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import json
-import os
 import signal
 import sqlite3
 import subprocess
-import sys
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
@@ -20,7 +18,7 @@ import redis
 
 from support import permissions
 from support.managers import Manager
-from support.sites import Site, cli, wait_for
+from support.sites import CELERY, Site, cli, wait_for
 from support.watchers import Exporter, running
 
 FILE, REDBEAT, DJANGO = "celery.beat:PersistentScheduler", "redbeat.RedBeatScheduler", "django_celery_beat.schedulers:DatabaseScheduler"
@@ -120,10 +118,9 @@ class Deployment:
         folder = self.folder / f"beat{self.beats}"
         folder.mkdir()
         manager = Manager(folder)
-        command = [Path(sys.executable).with_name("celery"), "-A", "celery_platform.worker:app", "beat", "--max-interval=1"]
+        command = [*CELERY, "beat", "--max-interval=1"]
         command += [f"--scheduler={self.scheduler}", f"--schedule=schedule{self.beats if variables else ''}"]
-        environment = os.environ | self.site.environment | {"NOTIFY_SOCKET": manager.address} | variables
-        with subprocess.Popen(command, env=environment, cwd=self.site.folder) as process:
+        with self.site.start(*command, NOTIFY_SOCKET=manager.address, **variables) as process:
             try:
                 wait_for("beat", lambda: manager.last(f"STATUS={status}") or process.poll() is not None, seconds=60)
                 assert process.poll() is None

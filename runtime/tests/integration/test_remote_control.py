@@ -231,6 +231,7 @@ def memory(pid: int) -> float:
 @pytest.mark.parametrize("count", [100, pytest.param(5000, marks=only_in_test_all)])
 def test_no_event_and_no_command_ends_a_service(sites: tuple[Site, Site], count: int) -> None:
     shop, monitor = sites
+    shop.may_fork = monitor.may_fork = False
     shop.set(gossip="true")
     app = shop.producer()
     with shop.worker(f"--hostname={NODE}", "--queues=default") as worker, running(monitor) as metrics, monitor.flower("--read-only") as get:

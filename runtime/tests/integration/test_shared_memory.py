@@ -22,6 +22,7 @@ def measure():
 
 
 def test_first_and_replacement_processes_do_not_copy_the_application(site, redis_url):
+    site.may_fork = False
     site.write(APPLICATION)
     site.set(broker_url=f"{redis_url}/0", queues='["default"]')
     app, measured = site.producer(), site.folder / "measured"
