@@ -135,10 +135,19 @@ def redis_url(tmp_path):
         yield f"redis://127.0.0.1:{port}"
 
 
+#: An application whose commands hardly wait for the replies of workers.
+WITHOUT_WORKERS = """
+from celery import Celery
+from celery_platform._operations import pausing, queue_status
+pausing.REPLY_TIMEOUT, queue_status.REPLY_TIMEOUTS, queue_status.READER_TIMEOUT = 0.1, (0.1,), 0
+app = Celery()
+"""
+
+
 @pytest.mark.needs("redis-server")
 def test_pauses_reach_the_new_broker_before_its_workers(tmp_path, redis_url):
     site = sites.Site(tmp_path)
-    site.write("from celery import Celery\napp = Celery()")
+    site.write(WITHOUT_WORKERS)
     site.set(queues='["default", "mail"]')
 
     def run_command(command, environ_update, **_):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import functools
 import gc
 import importlib
@@ -35,6 +36,7 @@ EARLY_VARIABLES = re.compile(r"AUTOSCALE_|C_|CELERY_WORKER_|KOMBU_|LANG|LC_|OTEL
 _ENVIRONMENT = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
 #: Bytes. This is about the most that a Unix socket accepts in one message.
 _MAX_REQUEST = 250_000
+_stopped_workers: list[int] = []
 
 
 def _imports(command: Sequence[str]) -> tuple[str, ...]:
@@ -166,6 +168,24 @@ def _fork_and_report(reporter: int, process_group: int | None) -> None:
     os.close(reporter)
 
 
+def _run_celery(arguments: list[str]) -> None:
+    sys.argv[1:] = arguments
+    try:
+        runpy.run_path(str(Path(PYTHON).with_name("celery")), run_name="__main__")
+    except SystemExit as end:
+        if "worker" in arguments and not end.code:
+            _stopped_workers.append(os.getpid())
+        raise
+
+
+def _skip_teardown() -> None:
+    """End a worker after all other exit handlers. Freeing its modules would take twice as long as its start."""
+    if os.getpid() in _stopped_workers:
+        sys.stdout.flush()
+        sys.stderr.flush()
+        os._exit(0)
+
+
 def _become(command: list[str], folder: str, environment: dict[str, str], streams: list[int]) -> None:
     for number, stream in enumerate(streams):
         os.dup2(stream, number)
@@ -176,8 +196,7 @@ def _become(command: list[str], folder: str, environment: dict[str, str], stream
     time.tzset()
     sys.path.insert(0, folder)
     if command[0] == "celery":
-        sys.argv[1:] = command[1:]
-        runpy.run_path(str(Path(PYTHON).with_name("celery")), run_name="__main__")
+        _run_celery(command[1:])
     elif command[1] == "-c":
         sys.argv[:] = ["-c", *command[3:]]
         main = sys.modules["__main__"] = ModuleType("__main__")
@@ -188,6 +207,8 @@ def _become(command: list[str], folder: str, environment: dict[str, str], stream
 
 
 if __name__ == "__main__":
+    # Exit handlers run in reverse order, so this one must precede the imports.
+    atexit.register(_skip_teardown)
     for name in sys.argv[1:]:
         importlib.import_module(name)
     gc.freeze()

@@ -47,7 +47,7 @@ class Site:
         self.folder = folder
         self.credentials = folder / credentials
         self.credentials.mkdir()
-        #: Whether commands may start as forks of a server. A test of imports or of memory needs new processes.
+        #: Whether commands may start as forks of a server. Tests of imports, memory or Python's teardown need new processes.
         self.may_fork = True
         self.environment = {
             "CELERY_PLATFORM_APPLICATION": "shop:app",

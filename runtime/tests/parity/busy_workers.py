@@ -1,4 +1,4 @@
-"""Two long-lived workers run about 3,000 mixed tasks. The variable TEST_SEED chooses their order and their arguments.
+"""Two long-lived workers run about 1,000 mixed tasks, or 3,000 outside CI. The variable TEST_SEED chooses their order and arguments.
 
 A task that must reach a limit waits for it, and all other tasks are far from theirs, so the outcomes do not depend on the machine's speed.
 """
@@ -17,8 +17,10 @@ from kombu import Producer
 from probe import TIMEOUT, note, notes, wait, worker
 
 SITE = {"ci": ["redis"]}
+#: The release check and the suites multiply the tasks that reach no limit.
+SCALE = 3 if os.environ.get("TEST_RELEASE") or os.environ.get("TEST_ALL") else 1
 app = Celery("busy_workers")
-app.conf.update(task_default_queue="default", worker_max_tasks_per_child=100)
+app.conf.update(task_default_queue="default", worker_max_tasks_per_child=33 * SCALE)
 #: Seconds until a limit that a task is meant to reach.
 LIMIT = 3
 FAR = 10 * TIMEOUT
@@ -127,13 +129,13 @@ def dies_once(self):
 
 
 def workload(chance):
-    calls = [works.s() for _ in range(2100)]
-    calls += [works.s(chance.choice([0.05, 0.2, 1])) for _ in range(40)]
-    calls += [works.s().set(countdown=chance.uniform(0.1, 4)) for _ in range(150)]
-    calls += [fails.s() for _ in range(50)]
+    calls = [works.s() for _ in range(700 * SCALE)]
+    calls += [works.s(chance.choice([0.05, 0.2, 1])) for _ in range(14 * SCALE)]
+    calls += [works.s().set(countdown=chance.uniform(0.1, 4)) for _ in range(50 * SCALE)]
+    calls += [fails.s() for _ in range(17 * SCALE)]
     # Without a countdown, plain Celery may store RETRY after the next run's final state.
-    calls += [retries.s(chance.randint(1, 3), chance.choice([1, 2])) for _ in range(100)]
-    calls += [sends.s(chance.randint(1, 7)) for _ in range(100)]
+    calls += [retries.s(chance.randint(1, 3), chance.choice([1, 2])) for _ in range(34 * SCALE)]
+    calls += [sends.s(chance.randint(1, 7)) for _ in range(34 * SCALE)]
     calls += [cleans_up.s(chance.choice(["return", "raise", "retry"])) for _ in range(16)]
     calls += [one.s() for one in (hangs, ignores_soft_limit, sends_until_soft_limit, dies_once) for _ in range(4)]
     chance.shuffle(calls)
