@@ -21,7 +21,8 @@ def project(tmp_path):
     variables = {"ansible_connection": "local", "ansible_become": False, "ansible_python_interpreter": sys.executable}
     variables |= {"celery_app_name": "shop", "__lock_directory": f"{tmp_path}/{{{{ inventory_hostname }}}}"}
     project.write({"hosts.yml": json.dumps({"celery_worker": {"hosts": {"one": None, "two": None}, "vars": variables}})})
-    project.environment |= {"ANSIBLE_COLLECTIONS_PATH": str(REPOSITORY / "collections"), "ANSIBLE_PIPELINING": "true"}
+    project.use_checkout()
+    project.environment |= {"ANSIBLE_PIPELINING": "true"}
     return project
 
 

@@ -147,8 +147,9 @@ def test_wrong_type_in_an_own_play_is_named_and_reaches_no_probe(tmp_path):
     ]
     play = {"hosts": "all", "gather_facts": False, "vars": variables, "tasks": tasks}
     project.write({"own.yml": yaml.safe_dump([play]), "hosts": "one ansible_connection=local ansible_host=127.0.0.1"})
+    project.use_checkout()
 
-    _, output = project.attempt("ansible-playbook", "-i", "hosts", "own.yml", ANSIBLE_COLLECTIONS_PATH=str(REPOSITORY / "collections"))
+    _, output = project.attempt("ansible-playbook", "-i", "hosts", "own.yml")
 
     assert "redis_sentinel_bind has the wrong type" in output
     assert re.search(r" redis_sentinel_bind is a string, not a list.\s+File: \S*own.yml, in the variables of the play", output), output

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from support import REPOSITORY, preflight
+from support import preflight
 from support.collection import Project
 
 
@@ -21,7 +21,8 @@ def test_connection_is_known_after_facts_were_gathered_with_sudo(tmp_path):
     play = {"hosts": "all", "connection": "local", "become": True, "gather_subset": ["min"], "vars": variables, "tasks": tasks}
     project.write({"site.yml": json.dumps([play]), "sudo": '#!/bin/bash\nunset SSH_CONNECTION; exec /bin/sh -c "${@: -1}"\n'})
     (project.folder / "sudo").chmod(0o755)
-    project.environment |= {"ANSIBLE_COLLECTIONS_PATH": str(REPOSITORY / "collections"), "ANSIBLE_BECOME_ALLOW_SAME_USER": "1"}
+    project.use_checkout()
+    project.environment |= {"ANSIBLE_BECOME_ALLOW_SAME_USER": "1"}
 
     output = project.run("ansible-playbook", "-ione,", "site.yml", SSH_CONNECTION="192.0.2.9 50000 192.0.2.1 2222")
 

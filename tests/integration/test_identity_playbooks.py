@@ -7,7 +7,6 @@ import sys
 
 import pytest
 
-from support import REPOSITORY
 from support.collection import Project
 
 CLAIM = {"celery_platform.stack._deployment": {"step": "claim"}}
@@ -20,7 +19,8 @@ class Team(Project):
     def __init__(self, folder):
         super().__init__(folder)
         self.layout = "directory"
-        self.environment |= {"ANSIBLE_COLLECTIONS_PATH": str(REPOSITORY / "collections"), "ANSIBLE_PIPELINING": "1"}
+        self.use_checkout()
+        self.environment |= {"ANSIBLE_PIPELINING": "1"}
         play = {"hosts": "celery_platform", "gather_facts": False, "tasks": [SHARED, CLAIM, SHOW]}
         self.write(
             {

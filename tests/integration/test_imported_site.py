@@ -6,7 +6,6 @@ import sys
 import pytest
 import yaml
 
-from support import REPOSITORY
 from support.collection import Project
 from support.targets import slow_cases
 
@@ -25,7 +24,7 @@ REFUSAL = "vault_missing"
 @pytest.fixture
 def project(tmp_path):
     project = Project(tmp_path)
-    project.environment["ANSIBLE_COLLECTIONS_PATH"] = str(REPOSITORY / "collections")
+    project.use_checkout()
     config = "[defaults]\ninventory = inventory\ngathering = smart\nfact_caching = jsonfile\nfact_caching_connection = facts\n"
     variables = {"ansible_connection": "local", "ansible_python_interpreter": sys.executable, "redis_requirepass": "{{ vault_missing }}"}
     project.write({"ansible.cfg": config, "site.yml": SITE, "inventory/hosts.ini": "[redis]\none\n[celery_worker]\ntwo\n"})

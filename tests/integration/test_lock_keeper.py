@@ -7,7 +7,6 @@ import sys
 
 import pytest
 
-from support import REPOSITORY
 from support.collection import Project
 
 #: Logs the arguments of each call in one line.
@@ -39,7 +38,8 @@ def folder(tmp_path_factory):
     project.write({"job.yml": json.dumps([{"hosts": "all", "gather_facts": False, "tasks": tasks}])})
     for name in programs:
         (project.folder / name).chmod(0o755)
-    environment = {"ANSIBLE_COLLECTIONS_PATH": str(REPOSITORY / "collections"), "AWX_HOST": "https://ci:secret@awx.example/"}
+    project.use_checkout()
+    environment = {"AWX_HOST": "https://ci:secret@awx.example/"}
     # The callback waits for the keepers at the end of the run.
     environment["ANSIBLE_CALLBACKS_ENABLED"] = "celery_platform.stack.one_run"
     awx = {"awx_user_name": "on-call", "awx_job_id": 7, "awx_project_revision": "4be1c07a"}

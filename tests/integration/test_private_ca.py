@@ -8,7 +8,6 @@ import pytest
 from ansible import constants
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.certificate_fields import key_ids
 
-from support import REPOSITORY
 from support.authority import Authority
 from support.collection import Project
 from support.layouts import SCRIPT, Repository
@@ -139,7 +138,8 @@ def test_awx_finds_a_ca_in_the_project(repository, monkeypatch):
 
 def test_next_ca_is_created_without_hosts_and_leaves_a_shared_ca_alone(tmp_path):
     project = Project(tmp_path)
-    project.environment |= {"ANSIBLE_COLLECTIONS_PATH": str(REPOSITORY / "collections"), "ANSIBLE_PIPELINING": "1"}
+    project.use_checkout()
+    project.environment |= {"ANSIBLE_PIPELINING": "1"}
     host = {"ansible_ssh_executable": "false", "ansible_python_interpreter": sys.executable, "pki_ca_passphrase": SECRET}
     inventory = json.dumps({"pki": {"hosts": {"one": host}}})
     command, pki = ["celery_platform.stack.operations.create_ca", "-i", "shop/staging.yml"], project.folder / "shop/pki"

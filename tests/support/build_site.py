@@ -10,6 +10,7 @@ import subprocess
 import sys
 import zipfile
 from collections.abc import Sequence
+from importlib import resources
 from pathlib import Path
 
 import pytest
@@ -155,16 +156,18 @@ def offline_site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Site:
 
 
 def borrow_pip(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let environments use the pip of the tests; to install one takes longer than all the rest of a build."""
+    """Let environments use the tests' pip. Installing pip takes longer than the rest of a build."""
     run = release_builder.Release.run
 
     def run_quickly(release: release_builder.Release, command: list[str]) -> str:
         if command != ["python3", "-m", "venv", "venv"]:
             return run(release, command)
-        told = run(release, [*command, "--without-pip"])
+        output = run(release, [*command, "--without-pip"])
         pip = release.path / "venv/bin/pip"
-        pip.write_text(f'#!/bin/sh\nexec {sys.executable} -m pip --python {release.path}/venv/bin/python "$@"\n')
+        # `pip --python` runs this script too, but only after pip has started once.
+        runner = resources.files("pip") / "__pip-runner__.py"
+        pip.write_text(f'#!/bin/sh\nexec {release.path}/venv/bin/python {runner} "$@"\n')
         pip.chmod(0o755)
-        return told
+        return output
 
     monkeypatch.setattr(release_builder.Release, "run", run_quickly)

@@ -37,6 +37,11 @@ class Project:
         self.environment = {name: value for name, value in os.environ.items() if not name.startswith(("ANSIBLE_", "PYTHONPATH"))}
         self.environment |= {"ANSIBLE_HOME": str(self.home), "ANSIBLE_NOCOLOR": "1", "PATH": f"{ansible}:{os.environ['PATH']}"}
 
+    def use_checkout(self) -> None:
+        """Use the checkout as the collection, with the code that earlier runs have compiled into the default ANSIBLE_HOME."""
+        self.environment["ANSIBLE_COLLECTIONS_PATH"] = str(REPOSITORY / "collections")
+        del self.environment["ANSIBLE_HOME"]
+
     def attempt(self, *command: str | Path, **environment: str) -> tuple[int, str]:
         """Return the exit status and the output of a command."""
         options = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}

@@ -20,6 +20,19 @@ RELEASE = bool(os.environ.get("TEST_RELEASE"))
 UPGRADE = os.environ.get("TEST_UPGRADE") == "yes"
 #: The release check runs each test file with each of these that its cases name.
 VARIANTS = re.compile("|".join([r"redis|rabbitmq|sentinel|prefork|threads|solo|gevent|core-[\d.]+", *RELEASES, *RELEASES.values()]))
+#: With `--no-loadscope-reorder`, these files start first, in this order. A missing entry only costs time.
+LONGEST_FILES = (
+    "runtime/tests/integration/compatibility/test_generated.py",
+    "runtime/tests/integration/test_recorded_runs.py",
+    "runtime/tests/integration/test_redis_transport.py",
+    "tests/integration/test_rabbitmq_definitions.py",
+    "tests/integration/test_inspection.py",
+    "tests/integration/test_init_command.py",
+    "tests/integration/test_rollback_playbook.py",
+    "runtime/tests/integration/test_commands.py",
+    "runtime/tests/integration/test_producer.py",
+    "runtime/tests/integration/compatibility/test_oldest_celery.py",
+)
 
 only_in_drills = pytest.mark.drill
 only_in_test_all = pytest.mark.slow

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import sys
 from collections.abc import Generator, Iterator
@@ -12,7 +13,7 @@ from celery import _state
 
 import prerequisites
 from support import REPOSITORY
-from support.targets import RELEASE, default_selection, further_cases, require
+from support.targets import LONGEST_FILES, RELEASE, default_selection, further_cases, require
 
 # Lets tests import plugins as Ansible does, from ansible_collections.celery_platform.stack.
 init_plugin_loader([str(REPOSITORY / "collections")])
@@ -45,7 +46,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 # pytest evaluates `-m` in the same hook, so the markers must be added first.
 @pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     for item in items:
         path = item.path.relative_to(REPOSITORY)
         markers = next((TIERS[name] for name in path.parent.parts if name in TIERS), None)
@@ -60,6 +61,15 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     if RELEASE:
         for item in further_cases(items):
             item.add_marker("nightly")
+    # By default, xdist starts with the files that have the most tests, so the run ends with one process on a few long tests.
+    if not config.getoption("loadscopereorder", default=True):
+        ranks = {REPOSITORY / file: rank for rank, file in enumerate(LONGEST_FILES)}
+        items.sort(key=lambda item: ranks.get(item.path, len(ranks)))
+
+
+def pytest_collection_finish() -> None:
+    # Otherwise, each full garbage collection during a test examines all modules and test items.
+    gc.freeze()
 
 
 @pytest.hookimpl(wrapper=True)
