@@ -13,7 +13,6 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from support import REPOSITORY
 from support.collection import Project
 
 NEEDS = ("mounts", "openssh-client", "openssh-server", "openssl", "sudo")
@@ -82,7 +81,8 @@ class HardenedHost:
             "__lock_directory": f"{folder}/lock",
         }
         self.names = ["one"]
-        self.project.environment |= {"ANSIBLE_COLLECTIONS_PATH": str(REPOSITORY / "collections")}
+        self.project.use_checkout()
+        self.project.environment["ANSIBLE_LOCAL_TEMP"] = str(self.project.home / "tmp")
 
     def append(self, file: str, line: str) -> None:
         """Add a line to a file such as `etc/sudoers` or `sshd_config`."""

@@ -47,8 +47,8 @@ class Site:
         self.folder = folder
         self.credentials = folder / credentials
         self.credentials.mkdir()
-        #: Whether commands may start as forks of a server. Tests of imports, memory or Python's teardown need new processes.
-        self.may_fork = True
+        #: Whether commands may start as forks of a server. Benchmarks, and tests of imports, memory or teardown, need new processes.
+        self.may_fork = "PYTEST_VERSION" in os.environ
         self.environment = {
             "CELERY_PLATFORM_APPLICATION": "shop:app",
             "CREDENTIALS_DIRECTORY": str(self.credentials),

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 import signal
 import socket
@@ -161,7 +160,8 @@ def test_broker_drops_the_events_of_a_stalled_exporter(sites: tuple[Site, Site])
         wait_for("the subscription", lambda: is_received("first"))
         metrics.process.send_signal(signal.SIGSTOP)
         # The receiving thread can run on until the signal is delivered.
-        os.waitid(os.P_PID, metrics.process.pid, os.WSTOPPED)
+        threads = Path(f"/proc/{metrics.process.pid}/task")
+        wait_for("the stop", lambda: all("State:\tT" in status.read_text() for status in threads.glob("*/status")))
         dispatcher.send("worker-heartbeat")
         stalled_since = time.time()
         for number in range(1500):
