@@ -25,6 +25,7 @@ from celery.schedules import crontab
 from support import preflight, sites
 from support.brokers import lasting_redis
 from support.ports import free_port
+from support.shop import SHOP, WITHOUT_WORKERS
 
 BEAT_HOST = {"redis": ["one"], "celery_worker": ["one"], "celery_beat": ["one"]}
 
@@ -135,19 +136,10 @@ def redis_url(tmp_path):
         yield f"redis://127.0.0.1:{port}"
 
 
-#: An application whose commands hardly wait for the replies of workers.
-WITHOUT_WORKERS = """
-from celery import Celery
-from celery_platform._operations import pausing, queue_status
-pausing.REPLY_TIMEOUT, queue_status.REPLY_TIMEOUTS, queue_status.READER_TIMEOUT = 0.1, (0.1,), 0
-app = Celery()
-"""
-
-
 @pytest.mark.needs("redis-server")
 def test_pauses_reach_the_new_broker_before_its_workers(tmp_path, redis_url):
     site = sites.Site(tmp_path)
-    site.write(WITHOUT_WORKERS)
+    site.write(SHOP + WITHOUT_WORKERS)
     site.set(queues='["default", "mail"]')
 
     def run_command(command, environ_update, **_):

@@ -83,6 +83,12 @@ def dies():
         time.sleep(0.3)
         os.kill(os.getpid(), signal.SIGKILL)
 """
+#: Added to an application that has no workers, this shortens the commands' waits for their replies.
+WITHOUT_WORKERS = """
+from celery_platform._operations import health, pausing, queue_status, revocation, task_lookup
+pausing.REPLY_TIMEOUT = revocation.REPLY_TIMEOUT = task_lookup.REPLY_TIMEOUT = 0.1
+health.REPLY_TIMEOUTS = queue_status.REPLY_TIMEOUTS = (0.1, 0.1)
+"""
 
 
 def use_broker(request: pytest.FixtureRequest, site: Site, redis_url: str) -> None:

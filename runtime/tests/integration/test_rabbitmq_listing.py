@@ -10,7 +10,7 @@ from celery_platform._core.text import LISTING_VARIABLE, TASKS_LINE
 from celery_platform._operations.backlog import count_listed
 from celery_platform._operations.rabbitmq_listing import Listing
 from support.node_control import rabbit
-from support.shop import SHOP
+from support.shop import SHOP, WITHOUT_WORKERS
 from support.sites import cli, wait_for
 
 __all__ = ["rabbit"]
@@ -39,7 +39,7 @@ app.send_task("echo", task_id="succeeded", countdown=900)
 def listed(site, restricted_rabbitmq, rabbit, redis_url):
     """Send tasks, and return a function that runs a command with their listing."""
     site.set(result_backend=f"{redis_url}/1")
-    site.write(SHOP)
+    site.write(SHOP + WITHOUT_WORKERS)
     site.run("python", "-c", SEND)
     site.environment[LISTING_VARIABLE] = "yes"
 
@@ -101,7 +101,7 @@ def test_second_revoke_of_a_mistyped_id_finds_no_task(site, listed):
     assert "No task with it is waiting" in listed("task", "typo", only_id="typo")["meaning"]
 
 
-def test_listing_stops_at_its_limit_and_says_so(listed, monkeypatch):
+def test_listing_reports_that_it_reached_its_limit(listed, monkeypatch):
     monkeypatch.setattr(rabbitmq_tasks, "MOST_LISTED", 2)
 
     counted, found = listed("backlog", "count"), listed("task", "waiting-4")
@@ -120,7 +120,7 @@ def test_number_of_scheduled_tasks_is_unknown_beyond_the_limit():
 
 def test_id_that_is_used_again_is_found_and_cancelled_on_redis(site, redis_url):
     site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1")
-    site.write(SHOP)
+    site.write(SHOP + WITHOUT_WORKERS)
     site.run("python", "-c", SEND.replace("86_400", "800") + SEND_AGAIN)
 
     assert json.loads(cli(site, "task", "tomorrow", "--json").stdout)["state"] == "scheduled"
@@ -129,7 +129,7 @@ def test_id_that_is_used_again_is_found_and_cancelled_on_redis(site, redis_url):
 
 def test_listing_is_ignored_while_the_release_still_uses_redis(site, redis_url):
     site.set(broker_url=f"{redis_url}/0")
-    site.write(SHOP)
+    site.write(SHOP + WITHOUT_WORKERS)
     site.run("python", "-c", "from celery_platform.worker import app; app.send_task('echo', task_id='soon', countdown=900)")
     site.environment[LISTING_VARIABLE] = "yes"
 
