@@ -2,6 +2,7 @@
 
 import pytest
 import yaml
+from ansible.template import Templar, trust_as_template
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.lab_containers import (
     lab_containers,
     lab_id,
@@ -60,3 +61,26 @@ def test_hosts_start_with_the_options_that_a_stock_debian_needs():
 
     assert "apparmor=unconfined" in options["security_opt"]
     assert (options["tty"], options["pids_limit"]) == (True, "-1")
+
+
+@pytest.mark.parametrize(
+    ("running", "has_files", "prepares"),
+    [
+        (["lab-app", "lab-broker"], True, False),
+        (["lab-app", "lab-broker"], False, True),
+        (["lab-app", "other-broker"], True, True),
+        ([], True, True),
+    ],
+)
+def test_machine_is_prepared_unless_the_whole_lab_runs(tmp_path, running, has_files, prepares):
+    tasks = yaml.safe_load((REPOSITORY / "roles/lab/tasks/main.yml").read_text())
+    (step,) = [task for block in tasks for task in block.get("block", ()) if task["name"] == "Configure this machine"]
+    variables = {
+        "__lab_name": "lab",
+        "__lab_hosts": ["app", "broker"],
+        "__lab_running": {"stdout_lines": running},
+        "__lab_files": str(tmp_path if has_files else tmp_path / "missing"),
+        **{name: trust_as_template(value) for name, value in step["vars"].items()},
+    }
+
+    assert Templar(variables=variables).evaluate_conditional(trust_as_template(step["when"])) == prepares

@@ -66,3 +66,18 @@ def test_table_orders_the_senders_layers_and_a_later_wrapper_stays(monkeypatch):
         extensions.wrap_send_task(app, added)
 
     assert app.send_task([]) == ["application", "outer", "middle", "inner"]
+
+
+@pytest.mark.parametrize("point", ["backend", "request"])
+def test_table_orders_mixins_that_are_added_in_another_order(monkeypatch, point):
+    outer, middle, inner = (type(name, (extensions.Wrapper,), {}) for name in ("Outer", "Middle", "Inner"))
+    table = getattr(composition, point.upper())
+    app = Celery(set_as_current=False)
+    monkeypatch.setattr(extensions, "_process_wide", [])
+    for mixin in (outer, middle, inner):
+        monkeypatch.setitem(table, composition.name_of(mixin), "")
+
+    for mixin in (middle, outer, inner):
+        extensions.add(point, mixin, app)
+
+    assert extensions.extended(point, type("Base", (), {}), app).__mro__[1:4] == (outer, middle, inner)
