@@ -56,6 +56,7 @@ def _work(kind: str, run: Run, size: int, options: tuple[str, ...] = ("--concurr
     run.send(kind, size)
     with run.service(*WORKER, *options) as cost_until:
         cost_until(run.is_ready)
+        (run.folder / "begin").touch()
         return cost_until(lambda: run.progress() >= size)
 
 

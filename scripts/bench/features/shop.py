@@ -23,16 +23,19 @@ def _count(*_: object, **__: object) -> None:
 
 def _sleep() -> None:
     time.sleep(1)
-    _count()
 
 
 def _announce(**_: object) -> None:
     Path("ready").touch()
+    # Otherwise the first tasks would run before the benchmark has read the cost of the start.
+    while not Path("begin").exists():
+        time.sleep(0.01)
 
 
 empty = app.task(name="empty")(_count)
 quiet = app.task(name="quiet", ignore_result=True)(_count)
-sleeping = app.task(name="sleeping")(_sleep)
+# These tasks end together, so they are counted only when their results are stored.
+sleeping = app.task(name="sleeping", after_return=_count)(_sleep)
 signals.worker_ready.connect(_announce)
 if app.conf.beat_schedule:
     signals.after_task_publish.connect(_count)
