@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import time
 from functools import partial
 
@@ -14,6 +15,7 @@ from celery_platform._core.masking import masker, without_secrets
 from celery_platform._core.text import printable
 from celery_platform.cli import main
 from celery_platform.cli.commands.dead_letters import _since
+from celery_platform.cli.console import StreamedList, print_json
 from celery_platform.settings import Settings, parse_keys
 
 
@@ -44,3 +46,14 @@ def test_generate_key_prints_a_new_valid_key():
 def test_version_is_printed_without_settings() -> None:
     result = CliRunner().invoke(main, ["--version"])
     assert (result.exit_code, result.output) == (0, f"celery-platform {__version__}\n")
+
+
+def test_long_json_is_printed_in_few_writes_of_bounded_size(monkeypatch):
+    rows, writes = [{"id": number} for number in range(5000)], []
+    monkeypatch.setattr("sys.stdout.write", writes.append)
+    monkeypatch.setattr("click.echo", lambda: None)
+
+    print_json({"rows": StreamedList(iter(rows), len(rows))})
+
+    assert json.loads("".join(writes)) == {"rows": rows}
+    assert 10 < len(writes) < 100

@@ -39,7 +39,9 @@ CODEC_HEADER = "celery_platform_codec"
 #: The name of the hash of documents in Redis, and of the exchange and the queue in RabbitMQ.
 NAME = DEAD_LETTERS
 #: Headers that describe previous deliveries. A replay removes them.
-HISTORY_HEADERS = ("redelivered", RUNS_HEADER, SINCE_HEADER, PARKED_HEADER, DOUBTFUL_HEADER, *BROKER_HISTORY)
+HISTORY_HEADERS = {"redelivered", RUNS_HEADER, SINCE_HEADER, PARKED_HEADER, DOUBTFUL_HEADER, *BROKER_HISTORY}
+#: Headers that a replay resets, with their new values.
+FRESH_VALUES = {"retries": 0, "eta": None, "expires": None}
 
 #: The errors that Celery and kombu raise for unreadable messages and results.
 UNREADABLE_ERRORS = (*MALFORMED_ERRORS, InvalidTaskError, SerializationError, SerializerNotInstalled)
@@ -108,7 +110,7 @@ class Original:
     @property
     def digest(self) -> str:
         """A hash that distinguishes messages with the same ID. It covers everything that a replay sends, and survives redelivery."""
-        headers = {name: value for name, value in self.fresh().headers.items() if name not in (SINCE_HEADER, CREATED_HEADER, "origin")}
+        headers = {name: value for name, value in self._fresh_headers().items() if name not in (CREATED_HEADER, "origin")}
         properties = {name: value for name, value in self.properties.items() if name not in ("expiration", "delivery_mode")}
         # JSON cannot represent every value that RabbitMQ can hold.
         sent = repr((self.queue, self.body, self.content_type, self.content_encoding, headers, properties))
@@ -134,9 +136,10 @@ class Original:
     def fresh(self) -> Original:
         """Return a copy that runs immediately as if for the first time: without retries, attempts, ETA and expiry."""
         # The new time prevents an outcome from before the replay from being mistaken for this run's outcome.
-        headers = {name: value for name, value in self.headers.items() if name not in HISTORY_HEADERS} | {SINCE_HEADER: time.time()}
-        headers |= {name: value for name, value in {"retries": 0, "eta": None, "expires": None}.items() if name in headers}
-        return replace(self, headers=headers)
+        return replace(self, headers=self._fresh_headers() | {SINCE_HEADER: time.time()})
+
+    def _fresh_headers(self) -> dict[str, Any]:
+        return {name: FRESH_VALUES.get(name, value) for name, value in self.headers.items() if name not in HISTORY_HEADERS}
 
     def without(self, header: str) -> Original:
         """Return a copy without a header."""
@@ -185,12 +188,16 @@ class DeadLetter:
         """Whether a restore has added the dead letter without knowing if its task has run since the backup."""
         return self.reason == RESTORED or DOUBTFUL_HEADER in self.original.headers
 
+    def shown_as(self, id: str) -> DeadLetter:
+        """Return the dead letter with its display ID (index.py)."""
+        return self if id == self.id else replace(self, id=id)
+
     def to_replay(self) -> Original:
         """Return the message that a replay sends. A restored task has not failed, so it keeps its retries, ETA and expiry."""
         fresh = self.original.fresh()
         if self.reason != RESTORED:
             return fresh
-        kept = {name: value for name, value in self.original.headers.items() if name in ("retries", "eta", "expires")}
+        kept = {name: value for name, value in self.original.headers.items() if name in FRESH_VALUES}
         return replace(fresh, headers=fresh.headers | kept)
 
 

@@ -6,7 +6,6 @@ import logging
 import math
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, nullcontext
-from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -208,7 +207,7 @@ class RabbitStore(DocumentStore):
             if reading is not self._reading:
                 reading.release()
             for entry in reading.index.entries(ids):
-                yield replace(entry.value, id=entry.id)
+                yield entry.value.shown_as(entry.id)
 
     def get(self, id: str) -> DeadLetter | None:
         """See Store."""
@@ -228,7 +227,7 @@ class RabbitStore(DocumentStore):
         """See Store. Between the publish and the acknowledgement, a message is in both queues."""
         wanted, replayed = set(ids), 0
         with writes.noting_progress(lambda: replayed, "replayed"), self._held(wanted) as reading:
-            entries = (entry for entry in reading.index.entries(wanted) if self._replayable(replace(entry.value, id=entry.id)))
+            entries = (entry for entry in reading.index.entries(wanted) if self._replayable(entry.value.shown_as(entry.id)))
             for entry, is_sent in windowed(self, entries, lambda one: self._replay(one.value)):
                 if is_sent:
                     progress(1)

@@ -34,8 +34,8 @@ HEADER_SIZE = len(VERSION) + KEY_ID_SIZE + LABEL_SIZE
 #: The kinds of subject. A subject is one of these, followed by names and IDs.
 TASK, RESULT, GROUP, CHORD, DEAD_LETTER = "task", "result", "group", "chord", "dead letter"
 PERIODIC_TASK = "periodic task"
-#: The current subject's label. If it is None, any label is accepted: a pool process only gets data that its worker has verified.
-_label: ContextVar[bytes | None] = ContextVar("label", default=None)
+#: The current subject. If it is None, any label is accepted: a pool process only gets data that its worker has verified.
+_subject: ContextVar[tuple[object, ...] | None] = ContextVar("subject", default=None)
 
 
 def generate_key() -> str:
@@ -45,7 +45,14 @@ def generate_key() -> str:
 
 def bound_to(*subject: object) -> AbstractContextManager[None]:
     """Bind all encryption and decryption within the block to a subject."""
-    return assigned(_label, hashlib.sha256(json.dumps([str(part) for part in subject]).encode()).digest())
+    return assigned(_subject, subject)
+
+
+def _current_label() -> bytes | None:
+    subject = _subject.get()
+    if subject is None:
+        return None
+    return hashlib.sha256(json.dumps([str(part) for part in subject]).encode()).digest()
 
 
 class Key(NamedTuple):
@@ -77,7 +84,7 @@ class KeyRing:
 
     def seal(self, text: bytes) -> bytes:
         """Encrypt data with the first key."""
-        header, nonce = VERSION + self.first.id + (_label.get() or bytes(LABEL_SIZE)), os.urandom(NONCE_SIZE)
+        header, nonce = VERSION + self.first.id + (_current_label() or bytes(LABEL_SIZE)), os.urandom(NONCE_SIZE)
         return header + nonce + self.first.cipher.encrypt(nonce, text, header)
 
     def open(self, sealed: bytes) -> bytes:
@@ -98,6 +105,6 @@ class KeyRing:
         # A truncated nonce or tag raises ValueError.
         except (InvalidTag, ValueError) as error:
             raise DecodeError(f"decryption with key {key_id.hex()} failed: the data is damaged or forged") from error
-        if label and label != (_label.get() or label):
+        if label and label != (_current_label() or label):
             raise DecodeError("the data was encrypted for a different task or result")
         return text

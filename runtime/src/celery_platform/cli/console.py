@@ -11,7 +11,7 @@ import time
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from itertools import chain, zip_longest
+from itertools import chain, islice, zip_longest
 from typing import Any
 
 import click
@@ -35,6 +35,8 @@ from celery_platform.settings import Settings, load_settings
 #: Seconds between progress messages.
 PROGRESS_INTERVAL = 2
 MAX_RECORDED_NAMES = 3
+#: The JSON tokens in each write. Hosts set PYTHONUNBUFFERED, which makes each write a system call.
+TOKENS_PER_WRITE = 1000
 _CHECK_FIRST = "When the broker has recovered, check the result before you repeat the command."
 _RESUME = "Some tasks may have moved. Run the command again to resume. No task is lost, but those that were in transit may run twice."
 
@@ -166,7 +168,9 @@ class StreamedList(list[Any]):
 
 def print_json(document: object, indent: int | None = None) -> None:
     """Print a JSON document piece by piece."""
-    sys.stdout.writelines(json.JSONEncoder(indent=indent).iterencode(document))
+    tokens = json.JSONEncoder(indent=indent).iterencode(document)
+    while text := "".join(islice(tokens, TOKENS_PER_WRITE)):
+        sys.stdout.write(text)
     click.echo()
 
 
