@@ -230,11 +230,13 @@ REMOVE_QUEUES = r"""
  || {VHost, Name} <- Keys]
 """
 
-#: Defines Print(Tag, Fields), which prints a line with fields in base64; Decode(Message), which returns the routing key, the properties,
-#: the headers and the body; Peek(Queue, Position), which decodes a ready message, or returns `gone`; and Unforwarded(Queue), the number of
-#: due messages that RabbitMQ has yet to forward, which are neither ready nor readable. Before 3.13, a message is a basic_message record.
+#: Defines Line(Tag, Fields), which returns a line with fields in base64; Print(Tag, Fields), which prints it; Decode(Message), which
+#: returns the routing key, the properties, the headers and the body; Peek(Queue, Position), which decodes a ready message, or returns
+#: `gone`; and Unforwarded(Queue), the number of due messages that RabbitMQ has yet to forward, which are neither ready nor readable.
+#: Before 3.13, a message is a basic_message record.
 PEEK = r"""
-Print = fun(Tag, Fields) -> io:format("~s~s~n", [Tag, [[" .", base64:encode(Field)] || Field <- Fields]]) end,
+Line = fun(Tag, Fields) -> [Tag, [[" .", base64:encode(Field)] || Field <- Fields], io_lib:nl()] end,
+Print = fun(Tag, Fields) -> io:put_chars(Line(Tag, Fields)) end,
 Open = fun
     (Message) when element(1, Message) =:= basic_message -> {element(3, Message), element(4, Message)};
     (Message) -> {mc:routing_keys(Message), mc:protocol_state(mc:prepare(read, mc:convert(mc_amqpl, Message)))} end,
@@ -256,7 +258,8 @@ Unforwarded = fun(Queue) ->
 """
 
 #: Defines Indexes(Server), the Raft indexes of all messages of a quorum queue in the order of their delivery, and ReadAll(Server, Indexes,
-#: Visit, 0), which calls a function with each of these messages that is still in the queue. Nothing is delivered.
+#: Visit, 0), which prints the text that a function returns for each of these messages that is still in the queue. Nothing is delivered.
+#: The text is printed in blocks, because each write is a round trip to rabbitmqctl.
 #: RabbitMQ's own counts are not used: they are 0 for a queue that answers late. Indexes fails without a leader, and for an unknown layout.
 #: Each page has a process and a reader of its own on the leader's node, because a reader goes stale when the log moves to new files.
 #: TakenAndReady(Server) separates the messages that have been delivered. Patience: the milliseconds to wait for a leader.
@@ -278,21 +281,21 @@ TakenAndReady = fun(Server) ->
 Indexes = fun(Server) -> {Taken, Ready} = TakenAndReady(Server), Taken ++ Ready end,
 IsMessage = fun(Field) -> is_tuple(Field) andalso lists:member(element(1, Field), [mc, basic_message]) end,
 ReadPage = fun
-    ReadPage(Reader, [Index | Later] = Unread, Visit) ->
+    ReadPage(Reader, Unread, Visit, Text) when byte_size(Text) > 65536 -> io:put_chars(Text), ReadPage(Reader, Unread, Visit, <<>>);
+    ReadPage(Reader, [Index | Later] = Unread, Visit, Text) ->
         case catch ra_log_reader:sparse_read(Reader, [Index], []) of
             {[{Index, _, {_, _, Command, _}}], Moved} ->
                 [Message] = lists:filter(IsMessage, tuple_to_list(Command)),
-                Visit(Message),
-                ReadPage(Moved, Later, Visit);
-            _ -> Unread end;
-    ReadPage(_, [], _) -> [] end,
+                ReadPage(Moved, Later, Visit, iolist_to_binary([Text, Visit(Message)]));
+            _ -> io:put_chars(Text), Unread end;
+    ReadPage(_, [], _, Text) -> io:put_chars(Text), [] end,
 ReadAll = fun
     ReadAll(_, [], _, _) -> ok;
     ReadAll(Server, _, _, 5) -> error({cannot_read_the_log, Server});
     ReadAll({_, Node} = Server, Wanted, Visit, Failures) ->
         Page = lists:sublist(Wanted, 1000),
         Later = lists:nthtail(length(Page), Wanted),
-        case erpc:call(Node, fun() -> ReadPage(ra:register_external_log_reader(Server), Page, Visit) end, 600000) of
+        case erpc:call(Node, fun() -> ReadPage(ra:register_external_log_reader(Server), Page, Visit, <<>>) end, 600000) of
             [] -> ReadAll(Server, Later, Visit, 0);
             Unread ->
                 % The log has moved, or the message has left the queue.
@@ -324,7 +327,7 @@ Save = fun(Name, Message) ->
     {Key, Properties, Headers, Body} = Decode(Message),
     ID = case lists:keyfind(<<"id">>, 1, Headers) of {_, _, Value} when is_binary(Value) -> Value; _ -> <<>> end,
     Content = case OnlyIDs of 1 -> [<<>>, <<>>]; 0 -> [rabbit_framing_amqp_0_9_1:encode_properties(Properties), Body] end,
-    Print("message", [Name, Key, ID | Content]) end,
+    Line("message", [Name, Key, ID | Content]) end,
 SaveQueue = fun(Name, Queue, After) ->
     Print("queue", [Name]),
     Server = amqqueue:get_pid(Queue),
@@ -348,7 +351,7 @@ Show = fun(Tag, Name) -> fun(Message) ->
     ID = case lists:keyfind(<<"id">>, 1, Headers) of {_, _, Value} -> Value; false -> element(7, Properties) end,
     Brief = setelement(4, Properties, lists:foldl(fun(Header, Found) ->
         case lists:keyfind(Header, 1, Headers) of false -> Found; Entry -> [Entry | Found] end end, [], Kept)),
-    lists:member(OnlyID, [<<>>, ID]) andalso Print(Tag, [Name, Key, rabbit_framing_amqp_0_9_1:encode_properties(Brief)]) end end,
+    [Line(Tag, [Name, Key, rabbit_framing_amqp_0_9_1:encode_properties(Brief)]) || lists:member(OnlyID, [<<>>, ID])] end end,
 ListQueue = fun({Name, Queue}, Room) ->
     Print("queue", [Name]),
     Server = amqqueue:get_pid(Queue),
