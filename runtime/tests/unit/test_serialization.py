@@ -91,3 +91,11 @@ def test_a_serializer_of_the_application_is_overridden(caplog: pytest.LogCapture
     assert message.content_type == CONTENT_TYPE
     assert SECRET not in repr((message.body, message.headers, message.properties))
     assert len([record for record in caplog.records if "shop.echo requests the serializer json" in record.message]) == 1
+
+
+def test_subject_is_not_hashed_unless_data_is_encrypted(monkeypatch):
+    hashed = []
+    monkeypatch.setattr("hashlib.sha256", lambda data: hashed.append(data))
+
+    with bound_to(RESULT, "first"):
+        assert not hashed
