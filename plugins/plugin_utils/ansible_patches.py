@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
+from ansible import constants
 from ansible.module_utils.parsing.convert_bool import boolean
 from ansible.release import __version__
 
@@ -109,8 +110,10 @@ def _keep_output_exact() -> None:
         return
     from ansible.module_utils.secrets import _secret_masker
 
-    # Ansible has already read the inventory and the extra variables, and has no function that forgets a value.
-    _secret_masker.__init__()
+    # Ansible has already read the inventory and the extra variables, and has no function that forgets a single value. The secrets that a
+    # runner such as AWX has declared must stay.
+    if not constants.config.get_config_value("_SECRETS_INPUT_FILES"):
+        _secret_masker.__init__()
     for name in ansible_internals.VAULT_READERS:
         reader: Any = importlib.import_module(name)
         reader.register_secret = lambda value: value

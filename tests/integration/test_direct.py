@@ -262,6 +262,15 @@ def test_values_of_encrypted_vaults_stay_in_the_output_of_a_command(site_with_va
     assert "shop 3600 north" in str(json.loads(done.stdout)), done.stderr
 
 
+def test_secret_that_a_runner_has_declared_stays_masked(site):
+    (site.folder / "secrets.json").write_text(json.dumps({"version": 1, "secrets": ["declared"]}))
+
+    done = site.run("exec", "--json", "echo", "declared", _ANSIBLE_SECRETS_INPUT_FILES=str(site.folder / "secrets.json"))
+
+    assert b"$REDACTED$" in done.stdout
+    assert b"declared" not in done.stdout
+
+
 OWN_PLAY = {"hosts": "a", "gather_facts": False, "tasks": [{"debug": {"msg": "Lasts for {{ token_ttl }} seconds"}}]}
 
 

@@ -238,9 +238,11 @@ def test_secret_is_added_to_other_forms_of_yaml(text: str) -> None:
     assert yaml.safe_load(generate_secrets.rewritten(text, {"vault_two": VALUE})) == {"vault_one": "x", "vault_two": VALUE}
 
 
-def test_secret_that_another_variable_shares_through_an_alias_is_refused() -> None:
-    with pytest.raises(ValueError, match="Change these variables manually: vault_one"):
-        generate_secrets.rewritten("vault_one: &shared x\nvault_database: *shared\n", {"vault_one": VALUE})
+@pytest.mark.parametrize("names", [["vault_one"], ["vault_two"], ["vault_one", "vault_two"]])
+@pytest.mark.parametrize("value", ["&shared x", "!unsafe &shared x", "&shared [x]"])
+def test_secret_that_another_variable_shares_through_an_alias_is_refused(value: str, names: list[str]) -> None:
+    with pytest.raises(ValueError, match=f"shares {names[0]} through a YAML anchor"):
+        generate_secrets.rewritten(f"vault_one: {value}\nvault_two: *shared\n", {name: f"new-{name}" for name in names})
 
 
 def test_an_error_in_the_file_does_not_show_its_secrets(inventory: Path) -> None:

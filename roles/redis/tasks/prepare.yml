@@ -17,10 +17,12 @@
     - redis_kernel_settings
     - __redis.in_container
 
+# Ansible masks `settings` in all later output. The last line keeps that text from matching the file in a diff.
 - name: Check the new Redis configuration and write the ACL file
   celery_platform.stack.redis_prepare:
     server: "{{ __redis.server }}"
-    settings: "{{ query('ansible.builtin.template', 'celery-platform.conf.j2', 'celery-platform-secrets.conf.j2') | select | join('\n') }}"
+    settings: "{{ query('ansible.builtin.template', 'celery-platform.conf.j2', 'celery-platform-secrets.conf.j2')
+      | select | join('\n') }}\n# Candidate"
     users: "{{ lookup('ansible.builtin.template', 'users.acl.j2') }}"
     config: "{{ __redis.config }}"
     acl: "{{ __redis.acl }}"
@@ -33,7 +35,7 @@
 - name: Check the new cache configuration and write the ACL file
   celery_platform.stack.redis_prepare:
     server: "{{ __redis.cache_server }}"
-    settings: "{{ lookup('ansible.builtin.template', 'celery-platform-cache.conf.j2') }}"
+    settings: "{{ lookup('ansible.builtin.template', 'celery-platform-cache.conf.j2') }}\n# Candidate"
     users: "{{ lookup('ansible.builtin.template', 'cache-users.acl.j2') }}"
     config: "{{ __redis.cache_config }}"
     acl: "{{ __redis.cache_acl }}"
