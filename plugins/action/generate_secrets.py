@@ -72,7 +72,8 @@ def rewritten(text: str, values: Mapping[str, Any], gone: Iterable[str] = ()) ->
     pairs = yaml.compose(text, Loader=Loader).value if before else []
     for key, value in pairs:
         if key.value in values and ANCHOR.match(text, value.start_mark.index):
-            raise ValueError(f'shares {key.value} through a YAML anchor. Refer to it as "{{{{ {key.value} }}}}" from another file instead')
+            reference = f'"{{{{ {key.value} }}}}"'
+            raise ValueError(f"shares {key.value} through a YAML anchor. Remove the anchor, and use {reference} in another file")
     wanted = {name: value for name, value in {**before, **values}.items() if name not in gone}
     with suppress(ValueError):
         edited = yaml_edits.rewritten(text, before, wanted)

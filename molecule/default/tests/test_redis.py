@@ -115,3 +115,10 @@ def test_it_keeps_what_it_acknowledged_when_it_is_killed(node: Node) -> None:
 
     wait_for("a new Redis", lambda: node.show(SERVICE, "MainPID") != before and answers())
     assert node.redis_admin().getdel("test:kept") == "yes"
+
+
+def test_preview_shows_the_changed_setting(node: Node) -> None:
+    preview = node.run_playbook("--check", "--diff", "--tags=redis_configure", "--extra-vars=redis_maxmemory=100000001")
+
+    assert preview.returncode == 0, preview.stdout
+    assert '\n+maxmemory "100000001"' in preview.stdout, preview.stdout
