@@ -26,6 +26,13 @@ extends_documentation_fragment: celery_platform.stack.redis_server
 author: Celery Platform
 """
 
+RETURN = r"""
+handed_over:
+  description: Whether the server was the master and failed over to a replica.
+  returned: success
+  type: bool
+"""
+
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
@@ -176,7 +183,7 @@ def main() -> None:
     service, state, package = arguments["server"]["service"], arguments["state"], arguments["package"]
     handed_over = False
     if (package and not has_newer(module, package)) or (arguments["if_outdated"] and service not in outdated_services()):
-        module.exit_json(changed=False)
+        module.exit_json(changed=False, handed_over=False)
     try:
         if not module.check_mode:
             wait_for_others(arguments)
@@ -200,7 +207,7 @@ def main() -> None:
                     Transaction(arguments["transaction"]).commit()
     except (OSError, RedisError) as error:
         module.fail_json(msg=f"{service}: {error}\nSee journalctl -u {service}")
-    module.exit_json(changed=state != "handed_over" or handed_over)
+    module.exit_json(changed=state != "handed_over" or handed_over, handed_over=handed_over)
 
 
 if __name__ == "__main__":
