@@ -92,11 +92,12 @@ def test_change_is_not_repeated_after_a_lost_connection(site):
     assert (site.folder / "calls").read_text() == "pause\n"
 
 
+@pytest.mark.parametrize("command", ["pause", "task"])
 @pytest.mark.parametrize(("version", "message"), [("0.8.0", b"Deploy the application first."), ("0.10.0", b"Error: Wrong usage")])
-def test_usage_error_of_an_unsupported_runtime_asks_for_a_deploy(site, version, message):
+def test_usage_error_of_an_unsupported_runtime_asks_for_a_deploy(site, command, version, message):
     site.program("celery-platform", f"[ $1 = --version ] && exec echo celery-platform {version}; echo Error: Wrong usage >&2; exit 2")
 
-    done = site.run("pause", "default")
+    done = site.run(command, "default")
 
     assert (done.returncode, message in done.stderr) == (2, True), done.stderr
 

@@ -1,9 +1,11 @@
-"""Backups and restores ask for a deploy if a release's runtime package lacks their command."""
+"""Deploys, backups and restores with a release whose runtime package is old."""
 
 from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
+from ansible_collections.celery_platform.stack.plugins.module_utils.host.systemd_units import UnitError
+from ansible_collections.celery_platform.stack.plugins.module_utils.releases import comparison, revision_check
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases.application_script import ScriptError
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases.deployed_revision import Revision
 from ansible_collections.celery_platform.stack.plugins.module_utils.upgrades.runtime_versions import OLDEST, is_before
@@ -59,3 +61,33 @@ def test_tasks_are_not_restored_into_an_older_release(application):
 def test_only_a_current_release_announces_restored_revokes(application, version, is_outdated):
     result = _restore_application.work(host(version))
     assert (result["is_outdated"], application.announce_revokes.called) == (is_outdated, not is_outdated)
+
+
+def with_runtimes(versions, **params):
+    """Return a module on a host whose revisions have these versions of the runtime package."""
+
+    def run_command(_, environ_update, **__):
+        return 0, f"celery-platform {versions[environ_update['CELERY_REVISION']]}\n", ""
+
+    return Mock(params=params, run_command=run_command)
+
+
+@pytest.mark.parametrize("run", ["rollback", "keep_release"])
+def test_existing_release_with_an_unsupported_runtime_is_refused(tmp_path, monkeypatch, run):
+    monkeypatch.setattr(revision_check, "timers", Mock())
+    module = with_runtimes({"next": "0.8.0"}, check_command=["check"], **{run: True})
+
+    with pytest.raises(UnitError, match="Deploy its commit again"):
+        revision_check.RevisionCheck(module, Mock(), Mock(next=str(tmp_path))).check()
+
+
+@pytest.mark.parametrize(("version", "is_excused"), [("0.2.0", True), ("0.10.0", False)])
+def test_running_release_needs_no_description_only_if_its_runtime_is_too_old(tmp_path, monkeypatch, version, is_excused):
+    current, wanted = (Mock(directory=tmp_path, profile=lambda name=name: {"release": name}) for name in ("old", "new"))
+    monkeypatch.setattr(comparison, "Revision", lambda _: wanted)
+    monkeypatch.setattr(comparison, "describe", Mock(side_effect=ScriptError("failed")))
+    module = with_runtimes({"current": version, "next": "0.11.0"}, path=str(tmp_path))
+
+    before, _ = comparison.compare(module, "shop", current, lambda: {"tasks": {}})
+
+    assert ("code" in before, module.warn.called) == (is_excused, is_excused)

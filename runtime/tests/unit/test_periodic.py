@@ -7,13 +7,14 @@ import time
 from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from celery import Celery
 from celery.beat import Scheduler
 from celery.schedules import crontab, schedstate, schedule
 
-from celery_platform._beat import entries
+from celery_platform._beat import entries, report_store
 from celery_platform._beat.tracking import advance, forget_unverifiable
 from celery_platform._exporter.periodic import PeriodicCollector
 from celery_platform._observability.event_validation import sanitize_event
@@ -213,3 +214,20 @@ def test_exporter_ignores_malformed_events(kind, text):
         text = json.dumps(report)
     deliver(collector, kind, text)
     assert collector.report == before
+
+
+def test_successes_stay_in_rabbitmq_until_beat_has_saved_them(monkeypatch):
+    message, channel = Mock(), Mock()
+    channel.basic_get.side_effect = [message, None, message, None]
+    channel.message_to_python.return_value = message
+    monkeypatch.setattr(report_store.FileStore, "_declare", lambda *_: channel)
+    monkeypatch.setattr(report_store, "read_events", lambda _: [])
+    store = report_store.FileStore(SETTINGS)
+
+    with pytest.raises(OSError, match="full"), store.take_successes([], Mock()):
+        raise OSError("The disk is full")
+    message.ack.assert_not_called()
+
+    with store.take_successes([], Mock()):
+        pass
+    message.ack.assert_called_once()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 from collections.abc import Callable
 from typing import Any
 
@@ -99,3 +100,11 @@ def test_subject_is_not_hashed_unless_data_is_encrypted(monkeypatch):
 
     with bound_to(RESULT, "first"):
         assert not hashed
+
+
+def test_stored_data_with_a_non_ascii_subject_is_decrypted():
+    # Encrypted by version 0.10.0.
+    sealed = base64.b64decode("AmZoeq34Yr13EBgt7Y9y1h4P5vj3ZISEeBHjNCTEAmN5w7DfB0kU1qikdOg3L5S0Bc35YEb7z8kIGqBfjxsfWCbBC4Zlhik=")
+
+    with bound_to(TASK, "shop.перевод", 7):
+        assert KeyRing("A" * 43 + "=").open(sealed) == b"[]"
