@@ -8,7 +8,6 @@ from __future__ import annotations
 import base64
 import fnmatch
 import os
-import re
 import secrets
 import string
 from collections.abc import Iterable, Mapping, Sequence
@@ -16,7 +15,6 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-import yaml
 from ansible import constants
 from ansible.errors import AnsibleActionFail, AnsibleError
 from ansible.parsing.vault import VaultLib, is_encrypted, parse_vaulttext_envelope
@@ -32,15 +30,14 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories 
     yaml_edits,
 )
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.variable_files import read, replace
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.yaml_values import Encrypted, Loader
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.yaml_aliases import shared_names
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.yaml_values import Encrypted
 
 #: Length of a secret in characters. 40 letters and digits carry about 238 bits.
 LENGTH = 40
 CHARACTERS = string.ascii_letters + string.digits
 #: The variable that holds, while secrets are rotated, the one before each new one, by the new one.
 PREVIOUS = "site_previous_secrets"
-#: The beginning of a YAML value that has an anchor, which may follow a tag.
-ANCHOR = re.compile(r"(!\S*\s+)?&")
 
 
 def random_secret() -> str:
@@ -62,18 +59,16 @@ def rewritten(text: str, values: Mapping[str, Any], gone: Iterable[str] = ()) ->
     """Return the text of a variable file with these values, and without the variables in `gone`. Comments stay.
 
     Raises:
-        ValueError: if a value is encrypted by itself (`!vault`) or has an anchor, or if the edit would change other variables too.
+        ValueError: if a value is encrypted by itself (`!vault`) or has an alias, or if the edit would change other variables too.
     """
-    before = read(text)
+    before, shared = read(text), shared_names(text)
     for name in values:
         if isinstance(before.get(name), Encrypted):
             raise ValueError(f"encrypts {name} inline. Encrypt the whole file instead, or change that value manually")
     # An alias would keep the old value, or get a different new value.
-    pairs = yaml.compose(text, Loader=Loader).value if before else []
-    for key, value in pairs:
-        if key.value in values and ANCHOR.match(text, value.start_mark.index):
-            reference = f'"{{{{ {key.value} }}}}"'
-            raise ValueError(f"shares {key.value} through a YAML anchor. Remove the anchor, and use {reference} in another file")
+    for name in values:
+        if name in shared:
+            raise ValueError(f'shares {name} through a YAML anchor. Remove the anchor, and use "{{{{ {name} }}}}" in another file')
     wanted = {name: value for name, value in {**before, **values}.items() if name not in gone}
     with suppress(ValueError):
         edited = yaml_edits.rewritten(text, before, wanted)

@@ -245,6 +245,24 @@ def test_secret_that_another_variable_shares_through_an_alias_is_refused(value: 
         generate_secrets.rewritten(f"vault_one: {value}\nvault_two: *shared\n", {name: f"new-{name}" for name in names})
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        "shared: &all {vault_one: &one x, vault_two: *one}\n<<: *all\n",
+        "<<: {vault_one: &one x, vault_two: *one}\n",
+        "vault_one: [&key x]\nvault_two: [*key]\n",
+        "vault_one: !unsafe # A note.\n  &one x\nvault_two: *one\n",
+    ],
+)
+def test_secret_that_is_shared_in_part_or_through_a_merge_is_refused(text: str) -> None:
+    with pytest.raises(ValueError, match="shares vault_one through a YAML anchor"):
+        generate_secrets.rewritten(text, {"vault_one": VALUE, "vault_two": "other"})
+
+
+def test_secret_with_an_unused_anchor_is_replaced() -> None:
+    assert yaml.safe_load(generate_secrets.rewritten("vault_one: &unused x\n", {"vault_one": VALUE})) == {"vault_one": VALUE}
+
+
 def test_an_error_in_the_file_does_not_show_its_secrets(inventory: Path) -> None:
     vault(inventory).write_text("vault_one: 'kept-as-it-is\n")
     code, output = make_secrets(inventory)
