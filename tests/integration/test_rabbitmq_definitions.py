@@ -29,6 +29,9 @@ from celery_platform._brokers import publishing
 from celery_platform._brokers.pauses.model import Pause
 from celery_platform._brokers.pauses.rabbitmq_store import RabbitPauses
 from celery_platform._brokers.rabbitmq import delays, transport
+from celery_platform._brokers.routing import declared_queue
+from celery_platform._control.revoke_stores import RabbitRevokes
+from celery_platform._core.layout import OUTCOMES
 from celery_platform._dead_letters.rabbitmq_store import RabbitStore
 from celery_platform._resilience import rabbitmq_lanes
 from celery_platform.settings import Settings
@@ -130,6 +133,9 @@ def declare(rabbitmq_node: tuple[str, Control]) -> Callable[[str, list[str]], No
             RabbitStore.queue(connection.default_channel).declare()
             RabbitStore.expected(connection.default_channel).declare()
             RabbitStore.transit(connection.default_channel).declare()
+            RabbitStore.restored(connection.default_channel).declare()
+            RabbitRevokes.queue(connection.default_channel).declare()
+            declared_queue(OUTCOMES, settings)(connection.default_channel).declare()
             event_exchange(connection.default_channel).declare()
         with closing(RabbitPauses(app)) as pauses:
             for queue in queues:
@@ -188,6 +194,7 @@ def test_definitions_match_the_runtimes_declarations(define: Define, control: Co
     assert sorted(map(str, ours["queues"])) == sorted(map(str, declared["queues"]))
     # Beyond the last delay, and where tasks are sent to, it has exchanges of its own.
     apart = ("tasks:", "broadcast:tasks", "celeryev:periodic", "celery_delayed_delivery", "celery_delayed_27", *queues, "dead-letters")
+    apart += (OUTCOMES,)
     for kind, name in (("exchanges", "name"), ("bindings", "source")):
         same = [[str(item) for item in items[kind] if not item[name].startswith(apart)] for items in (ours, declared)]
         assert len(same[0]) > 27

@@ -231,6 +231,21 @@ def _temporary_loop() -> Iterator[Loop]:
         loop.call_soon_threadsafe(loop.stop)
 
 
+def _suspend(loop: Loop) -> asyncio.Task[Any] | None:
+    """Make asyncio forget the thread's running loop and its current task. Return that task."""
+    task = asyncio.current_task(loop)
+    if task:
+        asyncio._leave_task(loop, task)
+    asyncio._set_running_loop(None)
+    return task
+
+
+def _resume(loop: Loop, task: asyncio.Task[Any] | None) -> None:
+    asyncio._set_running_loop(loop)
+    if task:
+        asyncio._enter_task(loop, task)
+
+
 @functools.cache
 def _shared_loop(pid: int, hub: Hub) -> Loop:
     """Start the loop of a gevent hub. It is asyncio's own, whose selector gevent has patched: uvloop would block the hub."""
@@ -238,16 +253,16 @@ def _shared_loop(pid: int, hub: Hub) -> Loop:
     import greenlet
 
     loop = _track_tasks(asyncio.SelectorEventLoop())
-    running: weakref.WeakKeyDictionary[object, Loop | None] = weakref.WeakKeyDictionary()
+    suspended: weakref.WeakKeyDictionary[object, tuple[Loop, asyncio.Task[Any] | None]] = weakref.WeakKeyDictionary()
 
     def on_switch(event: str, greenlets: tuple[object, object]) -> None:
-        # asyncio keeps the running loop per native thread. In other greenlets, it would break asyncio.run() and Django's ORM.
+        # asyncio keeps the running loop per native thread, and since Python 3.14 the current task too. In other greenlets, they would
+        # break asyncio.run(), a temporary loop and Django's ORM.
         origin, target = greenlets
-        if target is hub:
-            running[origin] = asyncio._get_running_loop()
-            asyncio._set_running_loop(None)
-        elif origin is hub:
-            asyncio._set_running_loop(running.pop(target, None))
+        if target is hub and (running := asyncio._get_running_loop()):
+            suspended[origin] = running, _suspend(running)
+        elif origin is hub and target in suspended:
+            _resume(*suspended.pop(target))
         if previous:
             previous(event, greenlets)
 
