@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -20,7 +19,7 @@ def test_version_plugin_is_imported_first():
 @only_in_test_all
 @pytest.mark.parametrize("version", ["2.16", "2.18"])
 def test_old_ansible_gets_one_message_for_every_playbook(tmp_path, version):
-    subprocess.run([sys.executable, "-m", "venv", tmp_path], check=True)
+    subprocess.run(["/usr/bin/python3", "-m", "venv", tmp_path], check=True)
     subprocess.run([tmp_path / "bin/pip", "install", "--quiet", f"ansible-core=={version}.*"], check=True)
     environment = {name: value for name, value in os.environ.items() if not name.startswith("ANSIBLE_")}
 

@@ -263,7 +263,7 @@ def test_roles_after_an_imported_playbook_are_the_teams(project):
 
 @only_in_test_all
 def test_missing_python_package_gets_one_message(project, tmp_path):
-    subprocess.run([sys.executable, "-m", "venv", tmp_path / "venv"], check=True)
+    subprocess.run(["/usr/bin/python3", "-m", "venv", tmp_path / "venv"], check=True)
     subprocess.run([tmp_path / "venv/bin/pip", "install", "--quiet", "ansible-core==2.19.*"], check=True)
     project.play("celery_platform.stack.init")
     project.write({"inventory/monitoring.ini": "[monitoring]\napp1\n"})
@@ -281,7 +281,7 @@ def test_missing_python_package_gets_one_message(project, tmp_path):
 @only_in_test_all
 @pytest.mark.parametrize("play", ["celery_platform.stack.site", "own.yml"])
 def test_old_ansible_gets_one_error(project, tmp_path, play):
-    subprocess.run([sys.executable, "-m", "venv", tmp_path / "venv"], check=True)
+    subprocess.run(["/usr/bin/python3", "-m", "venv", tmp_path / "venv"], check=True)
     subprocess.run([tmp_path / "venv/bin/pip", "install", "--quiet", "ansible-core==2.18.*"], check=True)
     role = "{name: celery_platform.stack.celery_worker, rolespec_validate: false}"
     project.write({"own.yml": f"- {{hosts: all, connection: local, gather_facts: false, tasks: [import_role: {role}]}}"})

@@ -111,7 +111,8 @@ def test_unconfirmed_write_is_recorded_as_unknown(site):
 
 @slow
 def test_console_works_without_batch_and_moves_to_another_host(site, monkeypatch):
-    site.program("celery-platform", """[ $1 = workers ] && exec cat workers.json; echo "Error: No such command '$1'." >&2; exit 2""")
+    answers = "case $1 in workers) exec cat workers.json;; --version) exec echo celery-platform 0.8.0;; esac"
+    site.program("celery-platform", f"{answers}; echo Error: No such command >&2; exit 2")
     monkeypatch.setenv("PATH", site.environment["PATH"])
 
     def shows(path, text):
@@ -123,7 +124,7 @@ def test_console_works_without_batch_and_moves_to_another_host(site, monkeypatch
 
     with console(site.folder / "hosts.yml") as url:
         shows_worker("celery@before")
-        shows("/failures", "Deploy the application to update it")
+        shows("/failures", "Deploy the application first")
         site.program("python-a", "exit 255")
         os.kill(int((site.folder / "agent-a").read_text()), signal.SIGKILL)
         shows("/workers", "a is unreachable")

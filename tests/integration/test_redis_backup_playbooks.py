@@ -85,11 +85,13 @@ def site(tmp_path):
 
 @pytest.mark.slow
 def test_unreachable_hosts_do_not_prevent_the_restore(site):
-    hosts = {"redis": {"hosts": {"lost-data": None, "data": None}}, "celery_worker": {"hosts": {"lost-app": None, "app": None}}}
+    # An extra variable would also apply to the tasks that a lost host delegates to the controller.
+    local = {"ansible_connection": site.variables.pop("ansible_connection")}
+    lost = {"ansible_host": "127.0.0.1", "ansible_port": free_port()}
+    hosts = {"redis": {"hosts": {"lost-data": lost, "data": local}}, "celery_worker": {"hosts": {"lost-app": lost, "app": local}}}
     (site.folder / "inventory/hosts.yml").write_text(json.dumps({"all": {"children": hosts}}))
-    connection = "{{ 'ssh' if inventory_hostname is match('lost') else 'local' }}"
 
-    output = site.run("restore", ansible_connection=connection, ansible_host="127.0.0.1", ansible_port=free_port())
+    output = site.run("restore")
 
     assert "Restored 1 tasks to review" in output
 

@@ -176,7 +176,6 @@ def test_application_wheel_is_replaced(site: Site) -> None:
 
 @only_in_test_all
 def test_application_with_only_a_setup_py_is_replaced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Debian 12's own pip runs `setup.py install`, which writes other metadata than a wheel."""
     site = Site(tmp_path)
     download = [sys.executable, "-m", "pip", "download", "--quiet", f"--dest={site.index}", "setuptools", "wheel"]
     subprocess.run(download, check=True)
@@ -188,7 +187,9 @@ def test_application_with_only_a_setup_py_is_replaced(tmp_path: Path, monkeypatc
     shutil.rmtree(site.index)
 
     assert shares(first, deploy(site, environment=environment))
-    assert installed(site.release, "shop.py").read_text() == (site.source / "shop.py").read_text()
+    imported = subprocess.check_output([site.release / "venv/bin/python", "-I", "-c", "import shop; print(shop.__file__)"], text=True)
+    assert Path(imported.strip()).is_relative_to(site.release)
+    assert Path(imported.strip()).read_text() == (site.source / "shop.py").read_text()
     assert site.messages == []
 
 

@@ -142,7 +142,7 @@ def test_a_dead_letter_in_redis_that_cannot_be_read_is_listed_shown_and_removed_
     app = shop.producer()
     store = store_of(app)
     with redis.Redis.from_url(app.conf.broker_url) as client:
-        odd = {b"text": b"5", b"deep": b"[" * 5000, b"\xff": b"{}", b"other": b'{"id": "good", "said": [1, 2, 3], "original": {}}'}
+        odd = {b"text": b"5", b"deep": b"[" * 500_000, b"\xff": b"{}", b"other": b'{"id": "good", "said": [1, 2, 3], "original": {}}'}
         client.hset("shop:dead-letters", mapping=odd)
         client.zadd("shop:dead-letters-by-time", dict.fromkeys(odd, time.time()))
     with shop.worker("--queues=default"):

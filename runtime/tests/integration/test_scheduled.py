@@ -168,7 +168,7 @@ def test_with_rabbitmq_they_can_be_stopped_only(site: Site, rabbitmq: tuple[str,
     site.write(SHOP)
     site.set(broker_url=rabbitmq[0], queues='["default"]')
     site.secret(broker_password="guest")
-    assert "To cancel a task by its ID" in cli(site, "scheduled", "list", status=1).stderr
+    assert "cancel a task with `celery-stack revoke ID`" in cli(site, "scheduled", "list", status=1).stderr
     with site.worker():
         site.run("python", "-c", SEND.format(1, "a").replace("60", "20"))
         assert cli(site, "scheduled", "cancel", "a").stdout == "1 cancelled, confirmed by 1 workers\n"
