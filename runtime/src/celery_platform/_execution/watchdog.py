@@ -11,6 +11,7 @@ from __future__ import annotations
 import faulthandler
 import functools
 import logging
+import sys
 import threading
 import time
 from typing import TYPE_CHECKING, Any
@@ -100,7 +101,11 @@ class Watchdog(bootsteps.StartStopStep):
         self.interval = watchdog_interval()
         if self.interval:
             # When systemd kills a stuck worker (SIGABRT), this writes its stack traces to the journal.
-            faulthandler.enable()
+            if sys.version_info >= (3, 14):
+                # Unwinding the C stack of a gevent worker causes a segmentation fault.
+                faulthandler.enable(c_stack=False)
+            else:
+                faulthandler.enable()
             monkey.repeat_in_native_thread(self.interval, self._ping_outside_loop)
 
     def start(self, consumer: Consumer) -> None:
