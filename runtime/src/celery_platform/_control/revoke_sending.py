@@ -15,7 +15,7 @@ from celery import Celery
 from kombu.exceptions import OperationalError
 
 from celery_platform._brokers import other_brokers
-from celery_platform._brokers.errors import BROKER_ERRORS, OutcomeUnknown
+from celery_platform._brokers.errors import BROKER_ERRORS, Blocked, OutcomeUnknown
 from celery_platform._control.revoke_stores import REVOKE_COMMANDS, STORED, RevokeStore, revoke_store, revokes_in
 from celery_platform._control.validation import VALIDATORS, without_missing_ids
 from celery_platform._core import patches
@@ -32,13 +32,19 @@ class _Sender(NamedTuple):
     settings: Settings
 
     def try_to_store(self, command: str, arguments: Mapping[str, Any]) -> str:
-        """Store the revokes of a command. Return the reason if they were not stored, or else an empty string."""
+        """Store the revokes of a command. Return the reason if they were not stored, or else an empty string.
+
+        Raises:
+            Blocked: during a RabbitMQ alarm, which would block the broadcast too.
+        """
         if self.store is None or command not in self.settings.control_commands:
             return f"this process may not store the command {command}"
         if not all(is_valid(arguments[name]) for name, is_valid in VALIDATORS[command].items() if name in arguments):
             return "its arguments are invalid"
         try:
             self.store.add(dict.fromkeys(revokes_in(command, arguments)))
+        except Blocked:
+            raise
         except BROKER_ERRORS as error:
             return f"{type(error).__name__}: {error}"
         return ""

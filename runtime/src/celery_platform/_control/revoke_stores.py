@@ -191,10 +191,12 @@ class RabbitRevokes:
             "retry_policy": RETRY_ONCE | {"errback": writes.check},
             "confirm_timeout": TIMEOUT,
         }
-        for batch in _batches(revokes):
-            times = [time.time() if when is None else when for when in batch.values()]
-            with writes.Write(), no_wait(), pooled_producer(self._app) as producer:
-                producer.publish("\n".join(batch), headers={TIMES_HEADER: times}, **options)
+        # A single write, so that a failure after the first batch is an unknown outcome.
+        with writes.Write(), no_wait():
+            for batch in _batches(revokes):
+                times = [time.time() if when is None else when for when in batch.values()]
+                with pooled_producer(self._app) as producer:
+                    producer.publish("\n".join(batch), headers={TIMES_HEADER: times}, **options)
 
     def read(self, wait: float = READ_WAIT, keep_alive: Callable[[], object] | None = None) -> Revokes:
         """Return all revokes. Wait up to `wait` seconds for other readers, and call `keep_alive` meanwhile."""
