@@ -9,10 +9,12 @@ from kombu.exceptions import OperationalError
 
 from celery_platform._brokers.rabbitmq.browsing import QueueInUse
 from celery_platform._brokers.redis import changes
+from celery_platform._brokers.redis.lua import REPLAY_LETTER
 from celery_platform._compat.queue_counts import verified_counts
 from celery_platform._dead_letters import rabbitmq_store
 from celery_platform.exceptions import OutcomeUnknown
 from support.outages import alarm, without_majority
+from support.relay import Relay
 from support.sentinels import Servers
 from support.shop import SHOP, letter, shop, store_of
 from support.sites import CELERY, CLI, cli, wait_for
@@ -26,6 +28,13 @@ REDIS_WRITES = (
     *("pause default", "resume paused", "dead-letters replay 1", "dead-letters purge 2 --yes", "scheduled cancel 3"),
     *("scheduled run-now 4", "backlog set-aside waits --yes", "backlog replay aside --yes"),
 )
+#: The commands that first look their tasks up with a script, which CLIENT PAUSE blocks too. Each value occurs in the command's first write.
+WRITES_AFTER_LOOKUP = {
+    "dead-letters replay 1": REPLAY_LETTER.sha.encode(),
+    "dead-letters purge 2 --yes": b"HDEL",
+    "scheduled cancel 3": b"ZREM",
+    "scheduled run-now 4": b"MULTI",
+}
 
 
 def run(site, line, failure=None):
@@ -177,9 +186,20 @@ def test_moved_dead_letter_stays_in_the_source_until_replicas_have_it(site, tmp_
 def test_redis_change_without_a_reply_is_unknown(site, replicated):
     site.set(confirm_replicas="0")
     replicated[0].client_pause(600_000, all=False)
+    lines = [line for line in REDIS_WRITES if line not in WRITES_AFTER_LOOKUP]
     with ThreadPoolExecutor() as pool:
-        for result in pool.map(lambda line: run(site, line, UNKNOWN), REDIS_WRITES):
+        for result in pool.map(lambda line: run(site, line, UNKNOWN), lines):
             assert "check the result before you repeat" in result.stderr
+
+
+@only_in_test_all
+def test_redis_change_without_a_reply_is_unknown_after_a_lookup(site, replicated):
+    url = site.environment["CELERY_PLATFORM_BROKER_URL"]
+    for line, write in WRITES_AFTER_LOOKUP.items():
+        with Relay(url) as relay:
+            site.set(broker_url=relay.url, confirm_replicas="0")
+            relay.hold(write)
+            assert "check the result before you repeat" in run(site, line, UNKNOWN).stderr
 
 
 @only_in_test_all

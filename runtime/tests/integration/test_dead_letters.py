@@ -512,9 +512,11 @@ def test_a_task_whose_connection_is_lost_is_not_given_up(shop: Site, rabbitmq: t
         app.send_task("long", (45,), task_id="long")
         wait_for("its start", lambda: ran(shop)["starts"])
         rabbitmq[1]("close_all_connections", "as in a failover")
-        wait_for("the second delivery", lambda: "was delivered 1 times and may still be running" in shop.log())
+        wait_for("the second delivery", lambda: "was redelivered while it is running here" in shop.log(), why=shop.log)
         (shop.folder / "go-on").touch()
-        wait_for("the end", lambda: "was delivered 1 times and has already finished" in shop.log() and waiting(app) == 0)
+        wait_for("the end", lambda: "Task long[long] succeeded" in shop.log(), why=shop.log)
+    # RabbitMQ has requeued the message by now, unless the worker acknowledged it.
+    assert waiting(app) == 0
     assert ran(shop) == {"starts": 1, "ends": 1}
     assert "stored as a dead letter" not in shop.log()
 

@@ -293,11 +293,17 @@ def test_rabbitmq_may_restart_or_close_connections(
 ) -> None:
     shop, monitor = sites
     control = rabbitmq_node[1]
+
+    def wait_for_subscription(number: int) -> None:
+        # The exporter misses the events that are sent while it is disconnected, and the worker can reconnect first.
+        wait_for("the subscription", lambda: metrics.log.read_text().count("Receiving events from") >= number)
+
     with shop.worker("--hostname=one@here"), running(monitor) as metrics:
         metrics.wait_for(1, "celery_worker_up", "one@here")
         rabbitmq[1]("close_all_connections", "a test")
         # At once, though the connection that it has is gone.
         assert metrics.scrape()["celery_broker_up",] == 1
+        wait_for_subscription(2)
         shop.producer().send_task("works")
         metrics.wait_for(1, "celery_tasks_total", "default", "succeeded", "works")
         control("stop_app")
@@ -306,6 +312,7 @@ def test_rabbitmq_may_restart_or_close_connections(
         finally:
             control("start_app")
         metrics.wait_for(1, "celery_broker_up", seconds=10)
+        wait_for_subscription(3)
         shop.producer().send_task("works")
         metrics.wait_for(2, "celery_tasks_total", "default", "succeeded", "works")
 

@@ -73,6 +73,7 @@ def note(id):
 
 @app.task(name="slow")
 def slow(id):
+    open("started", "w").close()
     time.sleep(2)
     note(id)
 """
@@ -419,10 +420,11 @@ def test_a_worker_outlives_a_redis_that_takes_no_writes(shop: Site, server: redi
 def test_workers_outlive_a_full_disk_and_start_with_one(shop: Site, tmp_path: Path) -> None:
     port, disk = free_port(), tmp_path / "disk"
     disk.mkdir()
-    shop.set(broker_url=f"redis://127.0.0.1:{port}/0")
+    shop.set(broker_url=f"redis://127.0.0.1:{port}/0", soft_time_limit="10", time_limit="20")
     with lasting_redis(port, disk), redis.Redis(port=port) as server, shop.worker("--hostname=before") as before:
         shop.producer().send_task("slow", ("meanwhile",))
-        wait_for("a claim", lambda: server.hlen("shop:unacked"))
+        # A task that is only claimed may not start until Redis has recovered.
+        wait_for("the task's start", (shop.folder / "started").exists)
         disk.rmdir()
         server.config_set("save", "1 1")
         server.set("to", "save")
