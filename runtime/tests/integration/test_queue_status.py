@@ -81,8 +81,10 @@ def test_check_counts_a_removed_rabbitmq_queue(shop: Site) -> None:
 def test_check_fails_if_it_cannot_read_the_broker(shop: Site, redis_url: str) -> None:
     assert "Not checked: undeclared queues, because no worker replied" in cli(shop, "check", "--waiting").stderr
     server = redis.Redis.from_url(redis_url)
+    # An empty queue is not read.
+    shop.producer().send_task("early")
     server.execute_command("ACL", "SETUSER", "shop", "-lrange")
-    assert "lrange" in cli(shop, "check", "--waiting", status=1).stderr
+    assert "can't run this command" in cli(shop, "check", "--waiting", status=1).stderr
     assert redis_denials(server) == ["shop: command lrange"]
     shop.set(broker_url="redis://127.0.0.1:1/0")
     assert "Error: OperationalError" in cli(shop, "check", "--waiting", status=1).stderr
