@@ -11,6 +11,7 @@ import pytest
 from amqp import Message
 from ansible_collections.celery_platform.stack.plugins.modules import rabbitmq_forget
 from kombu import Connection
+from kombu.utils.encoding import bytes_to_str
 
 from support.brokers import running_rabbitmq
 from support.ports import free_port
@@ -57,7 +58,7 @@ class Cluster:
     def take(self, queue):
         with self.connect(0) as connection:
             channel = connection.channel()
-            return [message.body for message in iter(lambda: channel.basic_get(queue, no_ack=True), None)]
+            return [bytes_to_str(message.body) for message in iter(lambda: channel.basic_get(queue, no_ack=True), None)]
 
     def members(self, queue):
         """Return the indexes of a quorum queue's members according to Raft; none while it has no leader."""

@@ -52,8 +52,8 @@ def test_aliases_have_the_values_of_0_3_0(tmp_path, broker, groups):
 
     (before,), (now,) = (run(project, plays, groups.split(), variables, tree) for tree in (released, REPOSITORY))
 
-    # Later versions declare more queues and permissions.
-    assert now.pop("site_rabbitmq_definitions").keys() >= before.pop("site_rabbitmq_definitions").keys()
+    # Later versions declare more queues and permissions, and none for the clients of 0.1.0.
+    assert now.pop("site_rabbitmq_definitions").keys() >= before.pop("site_rabbitmq_definitions").keys() - {"earlier"}
     assert now == before
 
 

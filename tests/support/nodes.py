@@ -105,9 +105,9 @@ class Node:
         """Run site.yml, which must refuse the change that the pattern `change` describes, and return the number of affected results."""
         run = self.run_playbook(*arguments)
         assert run.returncode == 2, run.stdout[-3000:]
-        found = re.search(rf"{change}\. Affected: (?:\d+ [a-z ]+, )*(\d+) results?\. ", " ".join(run.stdout.split()))
+        found = re.search(rf"{change}\. Affected: (?:[\d,]+ [a-z ]+, )*([\d,]+) results?\. ", " ".join(run.stdout.split()))
         assert found, run.stdout[-3000:]
-        return int(found[1])
+        return int(found[1].replace(",", ""))
 
     def run_playbook(
         self, *arguments: str, playbook: str = "site.yml", callback: str = "ansible.builtin.default"

@@ -36,8 +36,10 @@ def redeliver(request, shop, redis_url):
         return
     # The leases expire, as they do while a worker cannot reach Redis.
     server = redis.Redis.from_url(redis_url)
-    (index,) = server.keys("*unacked_index")
-    server.zadd(index, dict.fromkeys(server.zrange(index, 0, -1), 0))
+    # The index is empty while the tasks are back in their queue.
+    for index in server.keys("*unacked_index"):
+        for tag in server.zrange(index, 0, -1):
+            server.zadd(index, {tag: 0}, xx=True)
 
 
 @pytest.mark.promise("A task is redelivered to the worker that still runs it")
