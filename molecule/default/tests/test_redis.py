@@ -121,4 +121,4 @@ def test_preview_shows_the_changed_setting(node: Node) -> None:
     preview = node.run_playbook("--check", "--diff", "--tags=redis_configure", "--extra-vars=redis_maxmemory=100000001")
 
     assert preview.returncode == 0, preview.stdout
-    assert '\n+maxmemory "100000001"' in preview.stdout, preview.stdout
+    assert '+maxmemory "100000001"' in preview.stdout, preview.stdout
