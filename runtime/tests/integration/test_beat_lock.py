@@ -14,6 +14,7 @@ from support.sites import CELERY, wait_for
 
 ACTIVE, STANDBY = "STATUS=Next task", "STATUS=Standing by"
 LOCK = "shop:redbeat::lock"
+LAST_RUNS = "shop:beat:last-runs"
 SHOP = """
 from datetime import UTC, datetime
 from celery import Celery, signals
@@ -137,11 +138,11 @@ def test_file_scheduler_repeats_nothing_after_a_takeover(site, server, beat):
     assert sent(server)["daily"] == 1
 
     # A standby that runs 0.9.0 reads only the key with all times.
-    (changes,) = server.keys("*beat:last-runs:changes")
-    latest = json.loads(server.get(changes))["often"]
+    # A beat stores the times after it has sent the tasks, and its first tick stores all of them.
+    changes = wait_for("changed times", lambda: server.get(f"{LAST_RUNS}:changes"))
     successor.terminate()
     assert successor.wait(60) == 0
-    assert json.loads(server.get(changes[: -len(":changes")]))["often"] >= latest
+    assert json.loads(server.get(LAST_RUNS))["often"] >= json.loads(changes)["often"]
 
 
 @pytest.mark.slow
