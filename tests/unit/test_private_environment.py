@@ -1,12 +1,14 @@
 """Secrets among a module's arguments are masked in its result."""
 
 import threading
+from dataclasses import asdict
 from unittest import mock
 
 import pytest
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.testing import patch_module_args
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.private_environment import without_secrets
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources.packing import PackedRelease
 from ansible_collections.celery_platform.stack.plugins.modules import celery_build
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.application import release
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.direct.connection import Connection
@@ -37,6 +39,16 @@ def test_packing_error_shows_no_login_or_token(monkeypatch, tmp_path):
     result = release.pack(paths | {"repository": repository, "environment": {"GIT_TOKEN": "tok3n"}})
 
     assert result == {"failed": True, "msg": "******** refused ********"}
+
+
+def test_short_value_of_a_build_variable_leaves_the_release_intact(monkeypatch, tmp_path):
+    packed = PackedRelease("1a2b", "c0ffee1", "/home/build/1a2b.tar", ["lib @ https://tok3n@git.example/lib"], {}, ["libpq-dev"])
+    monkeypatch.setattr(release, "pack_release", mock.Mock(return_value=packed))
+    paths = dict.fromkeys(release.PATHS, str(tmp_path))
+
+    result = release.pack(paths | {"environment": {"USE_AUTH": 1, "SECRET_KEY": "build", "API_KEY": "dev", "GIT_TOKEN": "tok3n"}})
+
+    assert result == {"changed": False, **asdict(packed), "unpinned": ["lib @ https://********@git.example/lib"]}
 
 
 def test_warnings_and_error_of_a_build_show_no_token(monkeypatch, capsys, tmp_path):

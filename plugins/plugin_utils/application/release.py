@@ -38,6 +38,8 @@ ARGUMENTS: dict[str, dict[str, Any]] = {
     },
 }
 COPY = {"type": "dict", "options": {"archive": {"type": "path", "required": True}, "id": {"type": "str", "required": True}}}
+#: The parts of a result that can quote a secret. Masking a value such as 1 in the other parts would corrupt the release's ID and path.
+MESSAGES = ("msg", "warnings", "unpinned")
 
 
 def pack(arguments: Mapping[str, Any], *, check_mode: bool = False) -> dict[str, Any]:
@@ -58,7 +60,8 @@ def pack(arguments: Mapping[str, Any], *, check_mode: bool = False) -> dict[str,
         result = {"failed": True, "msg": str(error)}
     if warnings:
         result["warnings"] = warnings
-    return dict(without_secrets(result, secret_values({**options["environment"], "repository": request.repository})))
+    secrets = secret_values({**options["environment"], "repository": request.repository})
+    return result | {name: without_secrets(result[name], secrets) for name in MESSAGES if name in result}
 
 
 def _request(options: Mapping[str, Any]) -> Request:
