@@ -3,6 +3,8 @@ set -euo pipefail
 packages='ca-certificates dbus iproute2 nftables openssh-server procps python3 python3-apt systemd systemd-sysv'
 install='apt-get install --quiet --yes --no-install-recommends'
 configure='sh /tmp/context/configure-image.sh'
+# Another lab may be building the same image.
+partial_image=$PLAIN_IMAGE.partial-$$
 
 # Arguments: the new image, its base, and the command that makes the difference.
 extend() {
@@ -16,9 +18,9 @@ bootstrap() {
     --dpkgopt=force-unsafe-io --dpkgopt=path-exclude=/usr/share/{doc,info,locale,man}/'*' --dpkgopt='path-include=/usr/share/man/man[0-9]' \
     --customize-hook='cp -r . "$1/tmp/context"' --customize-hook="chroot \"\$1\" $configure" "$RELEASE" - |
     podman import --quiet --change="LABEL $LABEL" --change='STOPSIGNAL SIGRTMIN+3' \
-      --change='ENV container=podman' --change='ENV DEBIAN_FRONTEND=noninteractive' - "$PLAIN_IMAGE.partial"
+      --change='ENV container=podman' --change='ENV DEBIAN_FRONTEND=noninteractive' - "$partial_image"
   # Podman also imports an archive that was cut short.
-  podman tag "$PLAIN_IMAGE.partial" "$PLAIN_IMAGE"
+  podman tag "$partial_image" "$PLAIN_IMAGE"
 }
 
 if podman image exists "$PLAIN_IMAGE"; then
@@ -26,7 +28,7 @@ if podman image exists "$PLAIN_IMAGE"; then
 elif timeout 120 podman pull --quiet "$BASE_IMAGE"; then
   extend "$PLAIN_IMAGE" "$BASE_IMAGE" "$install $packages && $configure"
 else
-  trap 'podman image rm --ignore "$PLAIN_IMAGE.partial"' EXIT
+  trap 'podman image rm --ignore "$partial_image"' EXIT
   bootstrap
 fi
 [ -z "$PRELOADED" ] || extend "$IMAGE" "$PLAIN_IMAGE" "$install --download-only $PRELOADED"
