@@ -1,5 +1,7 @@
 """Tasks that wait for Celery's own `rate_limit` delay other tasks no more than with Celery's default prefetch limit."""
 
+from datetime import UTC, datetime
+
 import pytest
 
 from support.busy_site import APPLICATION, BusySite
@@ -38,6 +40,18 @@ def test_other_tasks_pass_and_prefetching_stays_bounded(shop, pool):
         assert shop.waiting() == 5
     assert shop.ran() == ["a", "other"]
     wait_for("the returned tasks", lambda: shop.waiting() == 9)
+
+
+def test_tasks_revoked_before_the_worker_started_use_no_token(shop):
+    revoked = [*shop.send("hourly", "waiting"), shop.app.send_task("hourly", ("due",), eta=datetime.now(UTC))]
+    ids = [result.id for result in revoked]
+    shop.site.run("python", "-c", f"import celery_platform; celery_platform.load('worker').control.revoke({ids})")
+    with shop.worker("prefork"):
+        shop.wait_for_log("Discarding revoked task", 2)
+        shop.send("hourly", "kept")
+        shop.wait_for("kept")
+    assert shop.ran() == ["kept"]
+    assert shop.waiting() == 0
 
 
 @only_in_test_all

@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any
 
 from celery import Celery, bootsteps, signals
 from celery.worker import state
+from celery.worker.consumer import Consumer
 from celery.worker.control import control_command
 from celery.worker.request import Request
 
@@ -31,15 +32,15 @@ from celery_platform._control import revoke_dating, revoke_stores
 from celery_platform._control.revoke_file import RevokeFile
 from celery_platform._control.revoke_stores import READ_WAIT, REVOKE_COMMANDS, STORED, RedisRevokes, Revokes, RevokeStore, decode, encode
 from celery_platform._control.validation import without_missing_ids
-from celery_platform._core import layout, revoke_rules
+from celery_platform._core import layout, patching, revoke_rules
 from celery_platform._core.messages import is_number
 from celery_platform._core.sd_notify import notify
 from celery_platform._legacy import revokes as legacy
 from celery_platform.settings import Settings
 
 if TYPE_CHECKING:
-    from celery.worker.consumer import Consumer
     from kombu.asynchronous.timer import Entry
+    from kombu.utils.limits import TokenBucket
 
 logger = logging.getLogger("celery_platform.revokes")
 
@@ -62,6 +63,10 @@ def is_revoked(headers: Mapping[str, Any]) -> bool:
     if _known and revoke_rules.is_revoked(headers, _known, encode):
         return True
     return _digests.match(headers)
+
+
+def _has_stored_revoke(request: Request) -> bool:
+    return is_revoked(request.message.headers | {"id": request.id})
 
 
 def _forget_oldest() -> None:
@@ -179,13 +184,26 @@ class _Consumer(extensions.Wrapper):
         super().__init__(*arguments, **options | {"without_mingle": True})
         self.revokes.open_file(self.hostname)
 
+    def _limit_task(self, request: Request, bucket: TokenBucket, tokens: int) -> None:
+        """Discard a revoked task before it waits for its `rate_limit`. Celery does that only for the IDs in its own set."""
+        if _has_stored_revoke(request) and request.revoked():
+            return
+        super()._limit_task(request, bucket, tokens)
+
+    def _limit_post_eta(self, request: Request, bucket: TokenBucket, tokens: int) -> None:
+        """Do the same for a task with an ETA, for which Celery has raised the prefetch limit."""
+        if _has_stored_revoke(request) and request.revoked():
+            self.qos.decrement_eventually()
+            return
+        super()._limit_post_eta(request, bucket, tokens)
+
 
 class _CheckedRequest(Request):
     def revoked(self) -> bool:
         if super().revoked():
             return True
         # Not through Celery's set of IDs, which would also stop a task that is sent anew with this ID.
-        if not is_revoked(self.message.headers | {"id": self.id}):
+        if not _has_stored_revoke(self):
             return False
         logger.info("Discarding revoked task: %s[%s]", self.name, self.id)
         self._announce_revoked("revoked", False, None, False)
@@ -199,7 +217,12 @@ def load_revokes(worker: Any) -> dict[str, str]:
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Make an application's workers use the store. Call this before `authorization.install`, which validates the commands."""
+    """Make an application's workers use the store. Call this before `authorization.install`, which validates the commands.
+
+    Raises:
+        UnsupportedVersion: if Celery lacks a method that is overridden here.
+    """
+    patching.require(Consumer, "_limit_task", "_limit_post_eta")
     store = revoke_stores.revoke_store(app, settings)
     if store is None:
         return
