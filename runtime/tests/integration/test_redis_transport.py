@@ -644,6 +644,15 @@ def test_wake_ups_do_not_pile_up(redis_url: str, server: redis.Redis) -> None:
         assert (server.zcard("wake-up:work"), server.ttl("wake-up:work")) == (1, -1)
 
 
+def test_unread_replies_leave_no_permanent_wake_up(redis_url: str, server: redis.Redis) -> None:
+    with connect(redis_url) as connection:
+        send(connection, "first", "second", delivery_mode=1)
+        # A waiting requester takes the wake-up that has an expiry.
+        server.delete("wake-up:work")
+        assert Taker(connection, no_ack=True).take(1) == ["first"]
+        assert not server.exists("wake-up:work")
+
+
 @since_5_7
 def test_messages_sent_at_once_wake_a_worker(redis_url: str, server: redis.Redis) -> None:
     with connect(redis_url) as connection:

@@ -91,9 +91,13 @@ for first = 1, queues, GROUP do
   end
 end
 
+local function route_of(queue)
+  return described and described[6][2 * queue] or ARGV[3 + queue]
+end
+
 -- Adds a message to the batch. Returns an error if the message cannot be recorded.
 local function add(queue, message)
-  local route = described and described[6][2 * queue] or ARGV[3 + queue]
+  local route = route_of(queue)
   local tag = #batch == 0 and ARGV[2] or ARGV[2] .. '.' .. #batch / 2
   if route ~= '' then
     local reply = redis.pcall('ZADD', index, now + ARGV[3], tag)
@@ -184,7 +188,8 @@ if #batch == 0 then return outcome or due and tostring(due - now) end
 -- Wake other workers for the remaining messages, and for a scheduled task that is due before they poll.
 if due and due < now + 5 then redis.pcall('ZADD', key(due_queue, WAKE_UP), 0, '') end
 for _, queue in ipairs(order) do
-  if taken_from[queue] and any_exists(queue, queue, ANY_LIST) then
+  -- A queue without acknowledgements holds replies. It has no other reader, so its wake-up would stay for ever.
+  if taken_from[queue] and route_of(queue) ~= '' and any_exists(queue, queue, ANY_LIST) then
     redis.pcall('ZADD', key(queue, WAKE_UP), 0, '')
   end
 end
