@@ -98,7 +98,7 @@ def test_every_command_of_a_search_reads_a_bounded_page(site, redis_url):
 
 @pytest.mark.parametrize(
     ("stored", "state", "meaning"),
-    [("FAILURE", "undetermined", "a replay of it may be waiting"), ("REVOKED", "revoked", "The task is revoked")],
+    [("FAILURE", "undetermined", "a replay of it may be waiting"), ("REVOKED", "revoked", "a later task with this ID may")],
 )
 def test_task_that_may_still_wait_is_not_reported_as_ended_on_rabbitmq(monkeypatch, stored, state, meaning):
     app = Celery(broker="memory://", backend="cache+memory://", set_as_current=False)

@@ -54,6 +54,7 @@ MEANINGS = {
 }
 PERHAPS_REPLAYED = "The task has failed, and has no dead letter. RabbitMQ's queues were not searched, so a replay of it may be waiting."
 ONLY_REVOKED = "This ID is revoked. No task with it is waiting or running."
+REVOKED_UNSEEN = "This ID is revoked. A task that was sent before the revoke will not run, but a later task with this ID may."
 REVOKED_EARLIER = "Its ID was revoked before it was sent, so a worker that has not restarted since then may discard it."
 BEYOND_LIMIT = "The task was not found, so the ID may be wrong. It may also be among the tasks that were not read."
 FROM_BACKUP = "The task was restored from a backup, and may have run since. It runs only if its dead letter is replayed."
@@ -125,6 +126,9 @@ def look_up(
     if found["state"] not in (RUNNING, FINISHED, DEAD, UNKNOWN, REVOKED) and not unread:
         if is_stopped(found):
             found["state"] = REVOKED
+            # Only the headers tell when a task was sent.
+            if "headers" not in found:
+                found["meaning"] = REVOKED_UNSEEN
         elif encode(id) in revokes():
             found["meaning"] = f"{MEANINGS[found['state']]} {REVOKED_EARLIER}"
     found.pop("headers", None)
@@ -139,7 +143,7 @@ def _not_found(result: Fields, settings: Settings, listing: Listing | None) -> F
     stored = result.get("result_state")
     is_complete = settings.uses_redis_broker or (listing and not listing.unread)
     if stored == states.REVOKED and result.get("reason") != "skipped":
-        return {"state": REVOKED, "meaning": ONLY_REVOKED if is_complete else MEANINGS[REVOKED]}
+        return {"state": REVOKED, "meaning": ONLY_REVOKED if is_complete else REVOKED_UNSEEN}
     if is_complete:
         return {"state": FINISHED if stored in states.READY_STATES else UNKNOWN}
     if stored in states.READY_STATES and stored != states.FAILURE:
