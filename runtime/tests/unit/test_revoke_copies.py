@@ -1,11 +1,13 @@
-"""A flood of revokes neither stalls a worker's event loop nor grows without limit."""
+"""A worker's copies of the revokes outlive a restart. A flood neither stalls its event loop nor grows without limit."""
 
 import os
+import time
 from unittest.mock import Mock
 
 import pytest
 
 from celery_platform._control import revokes
+from celery_platform._control.revoke_file import RevokeFile
 from celery_platform._core import layout
 
 LIMIT = 1000
@@ -48,3 +50,15 @@ def test_revokes_that_the_broker_has_dropped_do_not_count_as_lost(copies):
     copies.store.read.return_value = newest = {str(number): number for number in range(10, LIMIT + 10)}
     copies.load(Mock(), 0)
     assert revokes._known == newest
+
+
+def test_revokes_are_saved_for_the_next_start(copies, tmp_path):
+    copies.learn({'"first"': 1.5})
+    copies.learn({'["order", "7"]': 2.5})
+    assert RevokeFile(str(tmp_path), "one@here").read() == {'"first"': 1.5, '["order", "7"]': 2.5}
+
+
+def test_only_revokes_since_the_start_stop_tasks_that_are_sent_anew(copies, monkeypatch):
+    monkeypatch.setattr(revokes.state, "revoked", set())
+    copies.learn({'"before"': 1.5, '"since"': time.time() + 60})
+    assert revokes.state.revoked == {"since"}
