@@ -57,7 +57,7 @@ def test_only_a_result_since_the_backup_skips_a_task(app, restore, zone, backup_
     app.conf.timezone = zone
     app.backend.mark_as_failure("id", KeyError())
 
-    assert restore([task()], taken=time.time() - backup_age)[0] == {decision: 1}
+    assert restore([task()], taken=time.time() - backup_age, is_lost=False)[0] == {decision: 1}
 
 
 @pytest.mark.parametrize(

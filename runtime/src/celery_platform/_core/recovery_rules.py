@@ -89,20 +89,31 @@ def decide(saved: Saved, situation: Situation) -> str:
         return _decide_letter(saved, situation)
     if saved.is_revoked and not _ends_a_chord(saved, situation):
         return REVOKED
-    if saved.state in FINAL_STATES:
+    if _has_finished(saved, situation):
         return FINISHED
     is_still_scheduled = saved.is_future and situation.is_lost
     # The task has become a dead letter since, by failing or through an earlier restore. If it is not yet due, that dead letter is more
     # likely from another use of its ID.
     if removal := _removal(saved, situation):
         return RESTORED if is_still_scheduled else removal
-    if saved.is_revoked or not saved.has_place:
+    if saved.is_revoked or saved.state in FINAL_STATES or not saved.has_place:
         return RESTORED
     if saved.kind == SET_ASIDE:
         return SET_ASIDE
     if is_still_scheduled:
         return SCHEDULED
     return RESTORED
+
+
+def _has_finished(saved: Saved, situation: Situation) -> bool:
+    """Return whether a task's state proves that the saved message is no longer needed."""
+    if situation.is_lost and saved.state == "FAILURE":
+        # The task's dead letter was lost with the broker's data, so only the backup has its message.
+        return False
+    if situation.is_lost and saved.state == "SUCCESS":
+        # The state of a countdown that is not yet due may be from another use of its ID.
+        return not saved.is_future
+    return saved.state in FINAL_STATES
 
 
 def _ends_a_chord(saved: Saved, situation: Situation) -> bool:
