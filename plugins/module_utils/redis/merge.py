@@ -171,9 +171,10 @@ class Merge:
         content, _ = restored_letters.unpacked(store, entry.message)
         headers = restored_letters.headers_of(content)
         is_revoked = revoke_rules.is_revoked(headers, self._revokes_of(store))
+        is_in_chord = rules.may_be_in_chord(headers, restored_letters.body_of(content))
         # A held task has a negative score.
         is_future = kind == rules.SCHEDULED and self._scores_of(store).get(entry.field, 0) > time.time()
-        return rules.Saved(kind, (id_,), is_revoked=is_revoked, is_in_group=bool(headers.get("group")), is_future=is_future, state=state)
+        return rules.Saved(kind, (id_,), is_revoked=is_revoked, is_in_chord=is_in_chord, is_future=is_future, state=state)
 
     def _scores_of(self, store: Store) -> dict[int | bytes, float]:
         """Return the scores in a saved store's index. Its database must be selected."""

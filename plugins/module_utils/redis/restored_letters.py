@@ -34,15 +34,28 @@ def headers_of(content: dict[str, Any]) -> dict[str, Any]:
     return headers if isinstance(headers, dict) else {}
 
 
+def _decoded_body(content: dict[str, Any]) -> bytes:
+    body: bytes = content["body"].encode()
+    if content["properties"].get("body_encoding") == "base64":
+        return base64.b64decode(body)
+    return body
+
+
+def body_of(content: dict[str, Any]) -> bytes:
+    """Return the body of kombu's JSON object, or no bytes if it is malformed."""
+    try:
+        return _decoded_body(content)
+    except MALFORMED:
+        return b""
+
+
 def _original(content: dict[str, Any], message: bytes) -> dict[str, Any]:
     """Return the message's part of a document. A malformed message becomes the body, so that nothing is lost."""
     with suppress(*MALFORMED):
         properties = {name: value for name, value in content["properties"].items() if name not in DELIVERY_PROPERTIES}
         if not isinstance(properties.get("priority"), int):
             properties.pop("priority", None)
-        body = content["body"].encode()
-        if content["properties"].get("body_encoding") == "base64":
-            body = base64.b64decode(body)
+        body = _decoded_body(content)
         types = {"content_type": content.get("content-type"), "content_encoding": content.get("content-encoding")}
         return {"body": _json_bytes(body), "headers": headers_of(content), "properties": properties, **types}
     return {"body": _json_bytes(message), "headers": {}, "properties": {}, "content_type": None, "content_encoding": None}

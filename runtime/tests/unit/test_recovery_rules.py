@@ -2,7 +2,7 @@
 
 import pytest
 
-from celery_platform._core.recovery_rules import Saved, Situation, decide, state_since
+from celery_platform._core.recovery_rules import Saved, Situation, decide, may_be_in_chord, state_since
 
 INTACT, ONLY_LETTERS = {"is_lost": False}, {"only_dead_letters": True}
 REPLAYED, PURGED = {"replayed": ["id"]}, {"purged": ["id"]}
@@ -15,10 +15,10 @@ REPLAYED, PURGED = {"replayed": ["id"]}, {"purged": ["id"]}
         ("queued", {}, INTACT, "restored"),
         ("queued", {"is_present": True}, {}, "present"),
         ("queued", {"is_revoked": True}, {}, "revoked"),
-        ("queued", {"is_revoked": True, "is_in_group": True}, {}, "restored"),
-        ("queued", {"is_revoked": True, "is_in_group": True}, {"revoked": ["id"]}, "revoked"),
-        ("queued", {"is_revoked": True, "is_in_group": True, "state": "REVOKED"}, {}, "finished"),
-        ("scheduled", {"is_revoked": True, "is_in_group": True, "is_future": True}, {}, "restored"),
+        ("queued", {"is_revoked": True, "is_in_chord": True}, {}, "restored"),
+        ("queued", {"is_revoked": True, "is_in_chord": True}, {"revoked": ["id"]}, "revoked"),
+        ("queued", {"is_revoked": True, "is_in_chord": True, "state": "REVOKED"}, {}, "finished"),
+        ("scheduled", {"is_revoked": True, "is_in_chord": True, "is_future": True}, {}, "restored"),
         ("queued", {"state": "SUCCESS"}, {}, "finished"),
         ("queued", {"state": "FAILURE"}, {}, "restored"),
         ("queued", {"state": "FAILURE"}, INTACT, "finished"),
@@ -73,3 +73,16 @@ def test_decision(kind, facts, situation, decision):
 )
 def test_only_a_result_since_the_backup_counts(result, state):
     assert state_since(result, 100) == state
+
+
+@pytest.mark.parametrize(
+    ("headers", "body", "expected"),
+    [
+        ({"group": "id"}, b'[[], {}, {"chord": {"task": "total"}}]', True),
+        ({"group": "id"}, b'[[], {}, {"chord": null}]', False),
+        ({"group": "id"}, b"\x02ciphertext", True),
+        ({"group": None}, b"\x02ciphertext", False),
+    ],
+)
+def test_group_member_is_in_a_chord_unless_its_body_shows_otherwise(headers, body, expected):
+    assert may_be_in_chord(headers, body) == expected

@@ -1,6 +1,7 @@
 """The facts that a restore of RabbitMQ's backup collects about each task, and the dead letters that it stores."""
 
 import base64
+import json
 import time
 from contextlib import nullcontext
 from dataclasses import replace
@@ -45,8 +46,9 @@ def restore(app, monkeypatch):
     return run
 
 
-def task(id="id", queue="default", **headers):
-    message = amqp.Message(b"[[], {}, {}]", content_type="application/json", application_headers={"id": id, "task": "job", **headers})
+def task(id="id", queue="default", chord=None, **headers):
+    body = json.dumps([[], {}, {"chord": chord}]).encode()
+    message = amqp.Message(body, content_type="application/json", application_headers={"id": id, "task": "job", **headers})
     properties = base64.b64encode(message._serialize_properties()).decode()
     return rules.line(rules.QUEUED, queue=queue, properties=properties, body=base64.b64encode(message.body).decode())
 
@@ -72,6 +74,8 @@ def test_only_a_result_since_the_backup_skips_a_task(app, restore, zone, backup_
         ([task(eta=FUTURE)], {"revoked": ["id"]}, {"revoked": 1}),
         ([rules.line(rules.REVOKE, revoke='"id"', time=100), task(**{CREATED_HEADER: 50})], {}, {"revoked": 1}),
         ([rules.line(rules.REVOKE, revoke='"id"', time=100), task(**{CREATED_HEADER: 150})], {}, {"restored": 1}),
+        ([rules.line(rules.REVOKE, revoke='"id"'), task(group="all")], {}, {"revoked": 1}),
+        ([rules.line(rules.REVOKE, revoke='"id"'), task(group="all", chord={"task": "total"})], {}, {"restored": 1}),
         ([task()], {"only_dead_letters": True}, {}),
     ],
 )

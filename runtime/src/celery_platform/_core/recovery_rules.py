@@ -71,8 +71,8 @@ class Saved:
     is_present: bool = False
     #: Whether a revoke in the backup, the broker or the history stops it.
     is_revoked: bool = False
-    #: Whether it belongs to a group, for which a chord may wait.
-    is_in_group: bool = False
+    #: Whether a chord may wait for it.
+    is_in_chord: bool = False
     #: Whether it is a countdown that is not yet due.
     is_future: bool = False
     #: Whether the place from which it was saved still exists.
@@ -118,7 +118,7 @@ def _has_finished(saved: Saved, situation: Situation) -> bool:
 
 def _ends_a_chord(saved: Saved, situation: Situation) -> bool:
     """Return whether a worker must discard a revoked task, so that its chord fails. Workers do not know the revokes of the history."""
-    return saved.is_in_group and not any(id_ in situation.revoked for id_ in saved.ids)
+    return saved.is_in_chord and not any(id_ in situation.revoked for id_ in saved.ids)
 
 
 def _decide_letter(saved: Saved, situation: Situation) -> str:
@@ -139,6 +139,17 @@ def _removal(saved: Saved, situation: Situation) -> str:
     if any(id_ in situation.purged for id_ in saved.ids):
         return PURGED
     return ""
+
+
+def may_be_in_chord(headers: Mapping[str, Any], body: bytes) -> bool:
+    """Return whether a chord may wait for a task. Only its body tells a chord from a plain group, and the body may not be JSON."""
+    if not headers.get("group"):
+        return False
+    try:
+        _, _, canvas = json.loads(body)
+        return bool(canvas["chord"])
+    except (LookupError, TypeError, ValueError, RecursionError):
+        return True
 
 
 def restored_key(id_: str, failed: float) -> str:

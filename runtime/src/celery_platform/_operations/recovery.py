@@ -171,7 +171,7 @@ class Restore:
             (original.id,),
             is_present=self._is_saved_twice(original) or self._pair(original.id),
             is_revoked=is_revoked(original.headers, self._revokes, encode),
-            is_in_group=bool(original.headers.get("group")),
+            is_in_chord=rules.may_be_in_chord(original.headers, original.body),
             is_future=rules.due_time(original.headers) > time.time(),
             # Only a restore of version 0.10.0 set tasks aside in RabbitMQ, because they may have run.
             has_place=kind != rules.SET_ASIDE and original.queue in self._app.amqp.queues,
