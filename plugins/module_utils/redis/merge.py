@@ -286,7 +286,7 @@ class Merge:
         return {
             restored_keys.REVOKES: keys.missing(found[restored_keys.REVOKES], merges=True),
             restored_keys.PAUSES: keys.missing(self._lasting_pauses(found[restored_keys.PAUSES])),
-            restored_keys.CHORDS: keys.missing(found[restored_keys.CHORDS], merges=True),
+            restored_keys.CHORDS: keys.chords(found[restored_keys.CHORDS]),
             restored_keys.SCHEDULES: (write for due_times in schedules for write in keys.entries(due_times, self.overdue)),
             restored_keys.RESULTS: (write for page in self._result_keys() for write in keys.missing(page)),
         }

@@ -5,12 +5,12 @@ from __future__ import annotations
 import json
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from datetime import UTC, datetime
-from itertools import islice
+from itertools import compress, islice
 
 from ..formats import layout
-from .batches import MOST_REPLIES, Command, Write
+from .batches import MOST_REPLIES, Command, Write, read_all
 from .client import Client
 from .contents import OWN_PREFIX, parsed, prefix_of
 
@@ -18,6 +18,8 @@ RESULTS, CHORDS, REVOKES, PAUSES, SCHEDULES = "results", "chords", "revokes", "p
 TRANSIENT, UNKNOWN = "transient", "unknown"
 #: RedBeat's keys: the start of each entry's, the due times by entry, and the names of the entries from `beat_schedule`.
 ENTRY, DUE_TIMES, STATIC_NAMES = b"redbeat:", b"redbeat::schedule", b"redbeat::statics"
+#: The suffixes of a chord's counters, and those of its size and of the claim to end it (celery_platform/_results/redis_chords.py).
+COUNTER, SIZE, CLAIM = re.compile(rb"[.][a-z]\Z"), b".s", b".c"
 #: The first pattern that matches the start of a name gives its kind. Celery 5.4 puts an underscore before the key of a result.
 KINDS = {
     RESULTS: f"_?{layout.TASK_RESULT}",
@@ -63,6 +65,20 @@ class Keys:
                     continue
                 if write:
                     yield write
+
+    def chords(self, keys: Collection[bytes]) -> Iterator[Write]:
+        """Yield the writes for the keys of groups, and for the counters of the chords that the target has lost.
+
+        A chord with a size or a claim has its own, later counts. The backup would add a failure that a replay has replaced.
+        """
+        chord_of = {key: COUNTER.sub(b"", key) for key in keys if COUNTER.search(key)}
+        names = list(set(chord_of.values()))
+        found = read_all(self._target, (("EXISTS", name + SIZE, name + CLAIM) for name in names))
+        intact = set(compress(names, found))
+        wanted = [key for key in keys if chord_of.get(key) not in intact]
+        # Sizes and claims come last, so that the next run completes the chords of an interrupted restore.
+        wanted.sort(key=lambda key: (key.endswith(CLAIM), key.endswith(SIZE)))
+        yield from self.missing(wanted, merges=True)
 
     def _copy(self, key: bytes, kind: str, deadline: int, value: bytes | None) -> Write:
         if value is not None:
