@@ -65,6 +65,11 @@ class Entry(NamedTuple):
     exact: bytes
     message: bytes
 
+    @property
+    def is_letter(self) -> bool:
+        """Whether the task is a dead letter."""
+        return self.store.kind == rules.DEAD_LETTERS
+
 
 def entries(client: Client, found: list[Store]) -> Iterator[Entry]:
     """Yield the tasks in these stores."""
@@ -82,6 +87,14 @@ def _key_types(store: Store) -> dict[bytes, str]:
         return {store.key: "hash", store.index_key: "zset"}
     entry = set_aside_entry(store)
     return {store.key: "list"} | ({entry[0]: "zset"} if entry else {})
+
+
+def _take(live: Counter[Task], task: Task) -> bool:
+    """Let a live message of a task stand for a saved message. Return False if none is left."""
+    if not live[task]:
+        return False
+    live[task] -= 1
+    return True
 
 
 def _text(data: bytes) -> str:
@@ -131,22 +144,25 @@ class Merge:
                 if (found := self._target("TYPE", key)) not in ("none", kind):
                     raise RedisError(f"the key {key.decode(errors='replace')[:80]!r} is a {found}, not a {kind}. Rename or delete it")
         exact: Counter[bytes] = Counter()
-        held: Counter[Task] = Counter()
+        waiting: Counter[Task] = Counter()
+        failed: Counter[Task] = Counter()
         for entry in entries(self._target, stores(self._target)):
             exact[entry.exact] += 1
-            held[entry.task] += 1
+            live = failed if entry.is_letter else waiting
+            live[entry.task] += 1
         # Several messages can have one ID, so each live message stands for one saved message. Identical messages are paired first.
         paired = set()
         for entry in entries(self._source, saved if exact else []):
             if exact[entry.exact]:
                 exact[entry.exact] -= 1
-                held[entry.task] -= 1
+                live = failed if entry.is_letter else waiting
+                live[entry.task] -= 1
                 paired.add((entry.store, entry.field))
         for entry in entries(self._source, saved):
-            is_present = (entry.store, entry.field) in paired
-            if not is_present and held[entry.task] > 0:
-                held[entry.task] -= 1
-                is_present = True
+            is_present = (entry.store, entry.field) in paired or _take(waiting, entry.task)
+            # A dead letter with another key is another message with the same ID.
+            if not is_present and not entry.is_letter:
+                is_present = _take(failed, entry.task)
             self._decide(entry, is_present)
 
     def _decide(self, entry: Entry, is_present: bool) -> None:

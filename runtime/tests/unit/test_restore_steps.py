@@ -36,9 +36,9 @@ def restore(app, monkeypatch):
     monkeypatch.setattr(recovery, "_ids_in_redis", lambda *_: ())
     monkeypatch.setattr(recovery.transfer, "deliver", lambda *_: None)
 
-    def run(lines, present=(), **situation):
+    def run(lines, present=(), stored=(), **situation):
         letters = []
-        store = SimpleNamespace(each=list, add=letters.append)
+        store = SimpleNamespace(each=lambda: stored, add=letters.append)
         restoring = recovery.Restore(app, store, None, rules.Situation(**situation), present)
         restoring.run(lines)
         return restoring.added + restoring.skipped, letters
@@ -81,6 +81,19 @@ def test_only_a_result_since_the_backup_skips_a_task(app, restore, zone, backup_
 )
 def test_decisions(restore, lines, facts, decisions):
     assert restore(lines, **facts)[0] == decisions
+
+
+def test_dead_letter_is_not_mistaken_for_another_with_its_id(app, restore):
+    _, templates = restore([task(argsrepr="monday", retries=1), task(argsrepr="tuesday", retries=2)])
+    monday, tuesday = (replace(template, reason="failed") for template in templates)
+    lines = [rules.line(rules.DEAD_LETTERS, document=DocumentStore(app).write(letter)) for letter in (monday, tuesday)]
+
+    decisions, [added] = restore(lines, stored=[tuesday])
+
+    assert (decisions, added.key) == ({"doubtful": 1, "present": 1}, monday.key)
+    assert restore(lines[:1], present=["id"])[0] == {"present": 1}
+    assert restore([task()], stored=[tuesday])[0] == {"present": 1}
+    assert restore([lines[1], task()], stored=[tuesday])[0] == {"present": 1, "restored": 1}
 
 
 def test_restored_tasks_keep_their_order_and_have_separate_keys(restore):

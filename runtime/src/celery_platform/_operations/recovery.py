@@ -83,6 +83,14 @@ def _id_of(message: bytes) -> str:
         return ""
 
 
+def _take(live: Counter[str], id_: str) -> bool:
+    """Let a live message with this ID stand for a saved message. Return False if none is left."""
+    if not live[id_]:
+        return False
+    live[id_] -= 1
+    return True
+
+
 class Restore:
     """One restore of an application's lines. Methods raise the errors of kombu and its drivers.
 
@@ -96,8 +104,9 @@ class Restore:
         self.skipped: Counter[str] = Counter()
         self._revokes = stored_revokes(app, settings) | dict.fromkeys(map(encode, situation.revoked), time.time())
         self._new_revokes: Revokes = {}
-        #: Several messages can have one ID, so each live message stands for one saved message.
-        self._live = Counter(present)
+        #: The live tasks and dead letters by ID. Several messages can have one ID, so each stands for one saved message.
+        self._waiting = Counter(present)
+        self._failed: Counter[str] = Counter()
         self._reads_results = True
         self._last_failed = time.time()
 
@@ -106,9 +115,9 @@ class Restore:
         with SpooledSet() as self._letters, SpooledSet() as self._seen:
             for letter in self._store.each():
                 self._letters.add(letter.key)
-                self._live[task_id_of(letter.id)] += 1
+                self._failed[task_id_of(letter.id)] += 1
             if not isinstance(self._store, RabbitStore):
-                self._live.update(_ids_in_redis(self._app, self._settings))
+                self._waiting.update(_ids_in_redis(self._app, self._settings))
             steps = self._steps(lines)
             if dry_run:
                 self.added.update(decision for decision, _ in steps)
@@ -160,8 +169,11 @@ class Restore:
 
     def _decide_letter(self, letter: DeadLetter) -> str:
         id_ = task_id_of(letter.id)
-        # A task that was replayed since may be waiting, or may have failed again with another key.
-        is_present = self._pair(id_) or letter.key in self._letters
+        # A dead letter with another key is another message with the same ID. A task that was replayed since may be waiting.
+        is_stored = letter.key in self._letters
+        if is_stored:
+            _take(self._failed, id_)
+        is_present = is_stored or _take(self._waiting, id_)
         saved = rules.Saved(rules.DEAD_LETTERS, (id_, letter.key), is_present=is_present, state=self._state(id_))
         return rules.decide(saved, self._situation)
 
@@ -169,7 +181,7 @@ class Restore:
         saved = rules.Saved(
             kind,
             (original.id,),
-            is_present=self._is_saved_twice(original) or self._pair(original.id),
+            is_present=self._is_saved_twice(original) or _take(self._waiting, original.id) or _take(self._failed, original.id),
             is_revoked=is_revoked(original.headers, self._revokes, encode),
             is_in_chord=rules.may_be_in_chord(original.headers, original.body),
             is_future=rules.due_time(original.headers) > time.time(),
@@ -178,13 +190,6 @@ class Restore:
             state=self._state(original.id),
         )
         return rules.decide(saved, self._situation)
-
-    def _pair(self, id_: str) -> bool:
-        """Return whether the broker has a message with this ID that stands for no other saved message."""
-        if not self._live[id_]:
-            return False
-        self._live[id_] -= 1
-        return True
 
     def _is_saved_twice(self, original: Original) -> bool:
         """Return whether a task moved between two queues during the backup. Tasks that were sent separately differ in their times."""
