@@ -1,7 +1,7 @@
 """The decisions of a restore."""
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.module_utils.formats.text import PURGED_LINE, REPLAYED_LINE
+from ansible_collections.celery_platform.stack.plugins.module_utils.formats.text import PURGED_LINE, REPLAYED_LINE, TASKS_LINE
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.audit_log import Store
 from ansible_collections.celery_platform.stack.plugins.module_utils.remote import commands
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import restore
@@ -41,6 +41,18 @@ def test_restore_follows_the_history():
     assert plan([])["pauses"] == {"shop": ["mail", "batch"]}
     intact = plan(runs, live="old")
     assert (intact["pauses"], intact["selection"]["reschedule"]) == ({}, False)
+
+
+def test_restore_follows_the_history_of_0_10_0():
+    def old(operation, details, outcome="succeeded"):
+        return {"operation": operation, "details": details, "started": "2027-01-02T00:00:00Z", "outcome": outcome}
+
+    runs = [old("revoke", f"shop: one. {TASKS_LINE}1 mail"), old("revoke", "shop: two --terminate"), old("revoke", "library: foreign")]
+    runs += [old("revoke", "shop: refused", "failed"), old("resume", "shop: mail"), old("resume", "shop: batch")]
+
+    found = plan([*runs, old("pause", "shop: batch. Reason: an import")])
+
+    assert (found["selection"]["revoked"], found["pauses"]) == ({"shop": ["one", "two"]}, {"shop": ["batch"]})
 
 
 def test_backup_without_an_id_brings_schedules_and_pauses_back_to_an_emptied_redis():

@@ -6,6 +6,8 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
+from ...module_utils.upgrades.old_formats import effect_in_details
+
 Facts = Mapping[str, Any]
 
 
@@ -17,7 +19,8 @@ class History:
         logs = {host: answer.get("runs", ()) for host, answer in answers.items()}
         self._surviving = {host for host, runs in logs.items() if any(run["started"] < since for run in runs)}
         recent = [run for runs in logs.values() for run in runs if run["started"] >= since]
-        self._runs = sorted(recent, key=lambda run: run["started"])
+        recent.sort(key=lambda run: run["started"])
+        self._runs = [run if "application" in run else effect_in_details(run) | run for run in recent]
 
     def has_survivor(self, hosts: Sequence[str]) -> bool:
         """Return whether one of these hosts has existed since the backup."""
