@@ -22,11 +22,13 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.redis import
 from ansible_collections.celery_platform.stack.plugins.module_utils.redis import merge as redis_merge
 from ansible_collections.celery_platform.stack.plugins.module_utils.redis import survey as redis_survey
 from ansible_collections.celery_platform.stack.plugins.module_utils.storage import stored_items
+from celery import Celery
 from celery.worker import state
 from hypothesis import HealthCheck, seed, settings, strategies
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule, run_state_machine_as_test
 from kombu import Connection
 
+from celery_platform._bootstrap import configuration
 from celery_platform._brokers import stats
 from celery_platform._brokers.lanes import Lifetime
 from celery_platform._brokers.redis import scheduling, transport
@@ -35,6 +37,7 @@ from celery_platform._brokers.redis.held import RedisLanes
 from celery_platform._brokers.redis.set_aside import SetAsideStore
 from celery_platform._core.layout import list_key
 from celery_platform._core.outcomes import Outcome
+from celery_platform._dead_letters.redis_store import RedisStore
 from celery_platform._resilience import admission
 from celery_platform._resilience.capacity import Capacity, Permit, Refusal
 from celery_platform._resilience.gates import Gate
@@ -293,9 +296,17 @@ class Machine(RuleBasedStateMachine):
         for key in self.server.keys("shop:scheduled*"):
             source("RESTORE", key, 0, self.server.dump(key))
         self.server.delete(f"shop:scheduled:{queue}", f"shop:scheduled-tasks:{queue}")
-        merge = redis_merge.Merge(source, self.client(), 0)
-        merge.apply()
-        assert (self.held(queue), merge.added["queued"]) == (held, len(held))
+        redis_merge.Merge(source, self.client(), 0, redis_merge.Selection()).apply()
+        # The tasks may have run since the backup, so they wait as dead letters. A replay sends them to the back of their queue.
+        with Celery(set_as_current=False) as app:
+            app.conf.update(configuration.celery_config(self.settings))
+            letters = RedisStore(app)
+            assert [(letter.id, letter.reason) for letter in letters.each()] == [(id, "restored") for id in held]
+            assert letters.replay(held) == len(held)
+        assert not self.held(queue)
+        for id in held:
+            del self.places[id]
+        self.seen["restored"] += len(held)
 
     @under_load()
     def report(self) -> None:
@@ -336,4 +347,4 @@ def test_admission_keeps_its_invariants(redis_url: str, tmp_path: Path, monkeypa
     with Servers(tmp_path) as servers:
         backup = servers.redis()
         run_state_machine_as_test(seed(1)(lambda: Machine(redis_url, backup, directory, clock, seen)), settings=options)
-    assert all(seen[event] for event in ("released", "discarded", "trial")), seen
+    assert all(seen[event] for event in ("released", "discarded", "trial", "restored")), seen
