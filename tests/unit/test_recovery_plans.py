@@ -94,6 +94,44 @@ def test_failed_restore_does_not_say_that_the_backup_has_nothing_to_add():
     assert "deploy --keep-release" in report["error"]
 
 
+@pytest.mark.parametrize(
+    ("result", "options", "ids"),
+    [
+        ({"added": {}, "omitted": {}}, {}, {"redis": "old"}),
+        ({"msg": "Redis is full"}, {}, {}),
+        ({"added": {}, "omitted": {}}, {"dead_letters": True}, {}),
+        ({"added": {}, "omitted": {}}, {"application": "shop"}, {}),
+    ],
+)
+def test_only_a_complete_restore_ends_a_loss(result, options, ids):
+    manifest = {"saved": {}, "data": {"redis": "old"}}
+    facts = {"file": "backup", "others": [], "manifest": manifest, "applications": [{}, {}], "now": 0, "check": False}
+    options = {"application": None, "dead_letters": False} | options
+
+    report = restore.report(options, planned=plan(), loaded={"a": result}, restored={"a": result}, **facts)
+
+    assert report["restored"] == ids
+
+
+@pytest.mark.parametrize(("live", "is_lost"), [({"*": "old", "shop": "old"}, False), ({"*": "old"}, True)])
+def test_countdowns_of_rabbitmq_return_only_if_their_vhost_is_lost(live, is_lost):
+    record = {"time": 1, "brokers": {"rabbitmq": {"id": "old", "places": ["shop"]}}}
+
+    found = restore.plan(
+        {"application": None, "dead_letters": False},
+        file="backup",
+        decrypted={"manifest": {"time": 100, "data": {"rabbitmq": "old"}}, "files": ["shop.jsonl"]},
+        roles={},
+        answers={"a": {"live": {"rabbitmq": live}, "record": record}},
+        groups={"rabbitmq": ["a"], "celery_worker": ["a"]},
+        applications=[{"name": "shop", "hosts": ["a"], "queues": ["mail"]}],
+        on_rabbitmq=["shop"],
+    )
+
+    situation = found["jobs"]["a"]["request"]["situation"]
+    assert (situation["is_lost"], situation["taken"]) == (is_lost, 100)
+
+
 def test_report_ends_with_the_commands_for_the_review():
     loaded = {"a": {"added": {"restored": 2, "doubtful": 1}, "omitted": {}}}
     facts = {"file": "backup", "others": [], "manifest": {"saved": {}}, "applications": [], "now": 0, "check": False}

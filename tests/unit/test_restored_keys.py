@@ -1,10 +1,12 @@
 """The keys that a restore of Redis copies, its transactions, and the dead letters that it writes without the application."""
 
 import json
+from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.module_utils.redis import batches, restored_keys, restored_letters
+from ansible_collections.celery_platform.stack.plugins.module_utils.redis import batches, merge, restored_keys, restored_letters
 from ansible_collections.celery_platform.stack.plugins.module_utils.redis.contents import Store
 from celery import Celery
 
@@ -74,3 +76,42 @@ def test_runtime_reads_a_restored_task(store, stored):
 
     assert (letter.task, letter.reason, letter.retries) == ("job", "restored", 2)
     assert (letter.original.queue, letter.original.body, letter.original.properties) == ("mail:eu", b"[]", {"priority": 3})
+
+
+def test_replay_of_all_skips_a_restored_dead_letter():
+    store = DocumentStore(Celery(set_as_current=False))
+    document = restored_letters.of_task(Store(0, b"shop:mail", "queued"), "id", json.dumps(MESSAGE).encode(), 100.0)
+    failure = replace(store.read(document), reason="failed")
+
+    restored = store.read(restored_letters.doubtful(store.write(failure).encode()))
+
+    assert (failure.may_have_run, restored.may_have_run, restored.key) == (False, True, failure.key)
+
+
+def test_restored_result_keeps_its_expiry():
+    source = Mock(return_value=[b"result"])
+    source.pipeline.side_effect = [["string"], [5000]]
+    target = Mock()
+    target.pipeline.return_value = ["none"]
+
+    assert list(restored_keys.Keys(source, target).missing([b"key"])) == [[("SET", b"key", b"result", "NX", "PXAT", 5000)]]
+
+
+@pytest.mark.parametrize(
+    ("score", "is_lost", "decision"),
+    [(b"4000000000", True, "scheduled"), (b"4000000000", False, "restored"), (b"100", True, "restored"), (b"-1", True, "restored")],
+)
+def test_only_a_lost_countdown_that_is_not_due_is_scheduled(monkeypatch, score, is_lost, decision):
+    store = Store(0, b"shop:scheduled-tasks:mail", "scheduled", b"shop:scheduled:mail")
+
+    def source(command, key, *_):
+        return [b"tag", score] if (command, key) == ("ZRANGE", store.index_key) else []
+
+    def target(command, *_):
+        return "none" if command == "TYPE" else []
+
+    monkeypatch.setattr(merge, "databases", lambda _: [])
+    monkeypatch.setattr(merge, "stores", lambda client: [store] if client is source else [])
+    monkeypatch.setattr(merge, "pages", lambda *_: [{b"tag": json.dumps(MESSAGE).encode()}])
+
+    assert merge.Merge(source, target, 0, merge.Selection(reschedule=is_lost)).added == {decision: 1}

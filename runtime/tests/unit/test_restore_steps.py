@@ -29,18 +29,24 @@ def app(tmp_path):
 
 
 @pytest.fixture
-def restore(app, monkeypatch):
+def revokes():
+    """Return the revokes that restores have stored."""
+    return {}
+
+
+@pytest.fixture
+def restore(app, revokes, monkeypatch):
     """Return a function that restores lines, and returns the decisions and the new dead letters."""
     monkeypatch.setattr(recovery, "stored_revokes", lambda *_: {})
-    monkeypatch.setattr(recovery, "revoke_store", lambda *_: None)
+    monkeypatch.setattr(recovery, "revoke_store", lambda *_: SimpleNamespace(add=revokes.update))
     monkeypatch.setattr(recovery, "_ids_in_redis", lambda *_: ())
     monkeypatch.setattr(recovery.transfer, "deliver", lambda *_: None)
 
-    def run(lines, present=(), stored=(), **situation):
+    def run(lines, present=(), stored=(), dry_run=False, **situation):
         letters = []
         store = SimpleNamespace(each=lambda: stored, add=letters.append)
         restoring = recovery.Restore(app, store, None, rules.Situation(**situation), present)
-        restoring.run(lines)
+        restoring.run(lines, dry_run)
         return restoring.added + restoring.skipped, letters
 
     return run
@@ -81,6 +87,13 @@ def test_only_a_result_since_the_backup_skips_a_task(app, restore, zone, backup_
 )
 def test_decisions(restore, lines, facts, decisions):
     assert restore(lines, **facts)[0] == decisions
+
+
+def test_only_a_real_restore_stores_tasks_and_revokes(restore, revokes):
+    lines = [rules.line(rules.REVOKE, revoke='"later-step"', time=100), task()]
+
+    assert (restore(lines, dry_run=True), revokes) == (({"restored": 1}, []), {})
+    assert (len(restore(lines)[1]), revokes) == (1, {'"later-step"': 100})
 
 
 def test_dead_letter_is_not_mistaken_for_another_with_its_id(app, restore):
