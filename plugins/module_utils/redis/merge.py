@@ -89,14 +89,6 @@ def _key_types(store: Store) -> dict[bytes, str]:
     return {store.key: "list"} | ({entry[0]: "zset"} if entry else {})
 
 
-def _take(live: Counter[Task], task: Task) -> bool:
-    """Let a live message of a task stand for a saved message. Return False if none is left."""
-    if not live[task]:
-        return False
-    live[task] -= 1
-    return True
-
-
 def _text(data: bytes) -> str:
     return data.decode(errors="replace")
 
@@ -159,10 +151,10 @@ class Merge:
                 live[entry.task] -= 1
                 paired.add((entry.store, entry.field))
         for entry in entries(self._source, saved):
-            is_present = (entry.store, entry.field) in paired or _take(waiting, entry.task)
+            is_present = (entry.store, entry.field) in paired or rules.pair(waiting, entry.task)
             # A dead letter with another key is another message with the same ID.
             if not is_present and not entry.is_letter:
-                is_present = _take(failed, entry.task)
+                is_present = rules.pair(failed, entry.task)
             self._decide(entry, is_present)
 
     def _decide(self, entry: Entry, is_present: bool) -> None:

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+from collections import Counter
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -139,6 +140,14 @@ def _removal(saved: Saved, situation: Situation) -> str:
     if any(id_ in situation.purged for id_ in saved.ids):
         return PURGED
     return ""
+
+
+def pair(live: Counter[Any], task: object) -> bool:
+    """Let one of a task's live messages stand for a saved message. Return False if none is left."""
+    if live[task] < 1:
+        return False
+    live[task] -= 1
+    return True
 
 
 def may_be_in_chord(headers: Mapping[str, Any], body: bytes) -> bool:

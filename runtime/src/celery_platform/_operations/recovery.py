@@ -83,14 +83,6 @@ def _id_of(message: bytes) -> str:
         return ""
 
 
-def _take(live: Counter[str], id_: str) -> bool:
-    """Let a live message with this ID stand for a saved message. Return False if none is left."""
-    if not live[id_]:
-        return False
-    live[id_] -= 1
-    return True
-
-
 class Restore:
     """One restore of an application's lines. Methods raise the errors of kombu and its drivers.
 
@@ -172,8 +164,8 @@ class Restore:
         # A dead letter with another key is another message with the same ID. A task that was replayed since may be waiting.
         is_stored = letter.key in self._letters
         if is_stored:
-            _take(self._failed, id_)
-        is_present = is_stored or _take(self._waiting, id_)
+            rules.pair(self._failed, id_)
+        is_present = is_stored or rules.pair(self._waiting, id_)
         saved = rules.Saved(rules.DEAD_LETTERS, (id_, letter.key), is_present=is_present, state=self._state(id_))
         return rules.decide(saved, self._situation)
 
@@ -181,7 +173,7 @@ class Restore:
         saved = rules.Saved(
             kind,
             (original.id,),
-            is_present=self._is_saved_twice(original) or _take(self._waiting, original.id) or _take(self._failed, original.id),
+            is_present=self._is_saved_twice(original) or rules.pair(self._waiting, original.id) or rules.pair(self._failed, original.id),
             is_revoked=is_revoked(original.headers, self._revokes, encode),
             is_in_chord=rules.may_be_in_chord(original.headers, original.body),
             is_future=rules.due_time(original.headers) > time.time(),
