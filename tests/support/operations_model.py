@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import random
 import time
 from collections.abc import Iterator
@@ -161,18 +160,17 @@ class Model:
     def restore(self) -> None:
         """Merge the last backup into a Redis that has moved on."""
         self.site.type("restore")
-        self._settle_set_aside("delete")
+        self._settle_restored("purge")
 
     def recover(self) -> None:
         """Lose all data right after a backup."""
         self.backup()
         self.site.erase_redis()
         self.site.type("restore")
-        self._settle_set_aside("replay")
+        self._settle_restored("replay")
 
-    def _settle_set_aside(self, action: str) -> None:
-        for row in json.loads(self.site.ssh("celery-exec celery-platform backlog list --json"))["set_aside"]:
-            self.site.ssh(f"celery-exec celery-platform backlog {action} {row['task']} --yes")
+    def _settle_restored(self, action: str) -> None:
+        self.site.ssh(f"celery-exec celery-platform dead-letters {action} --all --reason restored --yes")
 
     def upgrade(self) -> None:
         self.site.type("upgrade")
