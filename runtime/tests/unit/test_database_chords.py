@@ -1,6 +1,7 @@
 """Chords and waiting outcomes in `django-db`, on SQLite in memory. Django can be configured only once, so each test runs in a fork."""
 
 import functools
+import itertools
 import multiprocessing
 import time
 from datetime import timedelta
@@ -14,6 +15,8 @@ from celery_platform._results import chords, database_chords, storing
 from celery_platform._results.postponed import Outcome
 
 DAY = 86400
+#: The ways in which a task ends without storing a state. Without options, its call ignores the result.
+UNSTORED_ENDS = [("mark_as_done", {}), *((f"mark_as_{end}", {"store_result": False}) for end in ("done", "failure", "revoked"))]
 
 
 class Chord:
@@ -29,7 +32,7 @@ class Chord:
         self.backend = app._backend = extensions.subclass(DatabaseBackend, [database_chords._DatabaseChords])(app=app)
         app.send_task = lambda name, args, *_, **options: self.events.append(list(args[0]))
 
-        @app.task(name="errback")
+        @app.task(name="errback", shared=False)
         def errback(request, error, traceback):
             self.events.append("errback")
 
@@ -132,6 +135,25 @@ def test_forgotten_result_ends_the_chord():
     chord.backend.forget("a")
     chord.finish("b")
     assert (chord.events, chord.rows.count()) == (["errback", "letter"], 0)
+
+
+@with_django
+def test_task_that_stores_no_outcome_ends_the_chord_despite_an_unready_state():
+    for state, (mark, options) in itertools.product(["PROGRESS", "RETRY"], UNSTORED_ENDS):
+        chord = Chord("ab")
+        chord.backend.store_result("a", None, state)
+        request = Context(id="a", group="header", chord=chord.body, ignore_result=not options)
+        getattr(chord.backend, mark)("a", "value", request=request, **options)
+        chord.finish("b")
+        assert (chord.events, chord.rows.count()) == (["errback", "letter"], 0)
+
+
+@with_django
+def test_task_that_ignores_its_result_can_report_its_success():
+    chord = Chord("a")
+    chord.backend.store_result("a", "reported", "SUCCESS")
+    chord.backend.mark_as_done("a", "ignored", Context(id="a", group="header", chord=chord.body), False)
+    assert chord.events == [["reported"]]
 
 
 @with_django

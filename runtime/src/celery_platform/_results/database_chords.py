@@ -80,18 +80,28 @@ class _DatabaseChords(extensions.Wrapper):
             return super().apply_chord(header_result_args, sized, **kwargs)
         return None
 
+    def mark_as_done(self, task_id: str, result: Any, request: Any = None, store_result: bool = True, *args: Any, **options: Any) -> Any:
+        if not store_result or getattr(request, "ignore_result", False):
+            self._drop_stale_state(task_id, request, keep=states.READY_STATES)
+        return super().mark_as_done(task_id, result, request, store_result, *args, **options)
+
     def mark_as_failure(self, task_id: str, exc: Any, traceback: Any = None, request: Any = None, *args: Any, **options: Any) -> Any:
-        self._drop_earlier_success(task_id, request, options)
+        if not options.get("store_result", True):
+            self._drop_stale_state(task_id, request, keep=states.PROPAGATE_STATES)
         return super().mark_as_failure(task_id, exc, traceback, request, *args, **options)
 
     def mark_as_revoked(self, task_id: str, reason: Any = "", request: Any = None, *args: Any, **options: Any) -> Any:
-        self._drop_earlier_success(task_id, request, options)
+        if not options.get("store_result", True):
+            self._drop_stale_state(task_id, request, keep=states.PROPAGATE_STATES)
         return super().mark_as_revoked(task_id, reason, request, *args, **options)
 
-    def _drop_earlier_success(self, task_id: str, request: Any, options: dict[str, Any]) -> None:
-        """Keep a chord from taking the row of an ID's earlier use for a header task whose failure is not stored."""
-        if getattr(request, "chord", None) and not options.get("store_result", True) and self._counts_with_django:
-            _table(self.TaskModel).filter(task_id=task_id, status=states.SUCCESS).delete()
+    def _drop_stale_state(self, task_id: str, request: Any, keep: frozenset[str]) -> None:
+        """Delete the row of a header task whose outcome is not stored, unless it has one of the states in `keep`.
+
+        The chord would wait for ever on an unready state, and would take an earlier success for the result of a task that has failed.
+        """
+        if getattr(request, "chord", None) and self._counts_with_django:
+            _table(self.TaskModel).filter(task_id=task_id).exclude(status__in=keep).delete()
 
     def on_chord_part_return(self, request: Context, *args: Any, **kwargs: Any) -> Any:
         if not (request.group and request.id and self._counts_with_django):
