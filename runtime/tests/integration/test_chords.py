@@ -395,6 +395,31 @@ def test_results_of_a_failed_chord_expire_and_a_later_replay_leaves_a_dead_lette
     assert [server.get(key) for key in server.keys("*")] == [b"done"]
 
 
+def test_failed_chord_that_is_sent_again_starts_afresh(chord_backend, redis_url):
+    backend = chord_backend(f"{redis_url}/1")
+    backend.set_chord_size("header", 2)
+    finish(backend, "A")
+    finish(backend, "B", "FAILURE")
+
+    backend.apply_chord(("header", []), backend.body)
+    backend.set_chord_size("header", 2)
+    finish(backend, "B")
+    assert backend.events == ["failure"]
+    finish(backend, "A")
+    assert backend.events == ["failure", ["A", "B"]]
+
+
+def test_running_chord_that_is_sent_again_keeps_its_results(chord_backend, redis_url):
+    backend = chord_backend(f"{redis_url}/1")
+    backend.set_chord_size("header", 2)
+    finish(backend, "A")
+
+    backend.apply_chord(("header", []), backend.body)
+    finish(backend, "B")
+
+    assert backend.events == [["A", "B"]]
+
+
 def test_application_can_set_the_size_of_a_chord_itself(chord_backend, redis_url):
     backend = chord_backend(f"{redis_url}/1")
     with ThreadPoolExecutor() as other_thread:

@@ -81,9 +81,15 @@ class ChordBackend(RedisBackend):
         _sending[threading.get_ident(), header_result_args[0]] = body
         body._header_size = 0
         with _requiring_redis(self, "The chord was not sent"):
-            # A frozen chord can be sent again. This is also the only use of Redis before the last header task is sent.
-            self.ensure(self.client.delete, (keys.claim,))
+            # This is the only use of Redis before the last header task is sent.
+            self.ensure(self._forget_ended_chord, (keys,))
             return super().apply_chord(header_result_args, body, **kwargs)
+
+    def _forget_ended_chord(self, keys: _Keys) -> None:
+        """Let a chord that is frozen, or has a fixed ID, be sent again. The results that a failed chord keeps must not count for it."""
+        if bytes_to_str(self.client.get(keys.claim)) == "failed":
+            self.client.delete(keys.results, keys.added, keys.size, keys.counted, keys.failures)
+        self.client.delete(keys.claim)
 
     @task_signals.propagating
     def set_chord_size(self, group_id: str, chord_size: int) -> None:
