@@ -153,6 +153,27 @@ def test_success_of_another_run_is_counted_in_place_of_a_failure(backend, seen):
     assert (seen.counted, seen.called) == ([("task", "SUCCESS")], [])
 
 
+@pytest.mark.parametrize("call", ["__call__", "apply"])
+def test_failure_replaces_a_success_that_a_called_task_has_reported(backend, seen, call):
+    app = backend.app
+
+    @app.task(name="report", shared=False)
+    def report():
+        backend.store_result("task", "reported", "SUCCESS")
+
+    @app.task(name="caller", bind=True, shared=False)
+    def caller(self):
+        setattr(self.request, ordering.SINCE, time.time() - 1)
+        getattr(report, call)()
+        return getattr(self.request, ordering.SINCE)
+
+    request = run(errbacks=[app.signature("inline", ["errback"])])
+    setattr(request, ordering.SINCE, caller.apply(task_id="task").get())
+    backend.mark_as_failure("task", KeyError(), request=request)
+
+    assert seen.called == ["errback"]
+
+
 @pytest.mark.parametrize(("state", "value"), [("FAILURE", KeyError()), ("REVOKED", "expired")])
 def test_unreachable_header_tasks_are_counted(backend, seen, state, value):
     def task(name):

@@ -17,7 +17,7 @@ from typing import Any
 from weakref import WeakValueDictionary
 
 from celery import Task, signals, states
-from celery._state import get_current_task
+from celery._state import _task_stack
 from celery.app import trace
 from celery.backends.base import Backend
 from celery.exceptions import Retry
@@ -66,13 +66,20 @@ def _earliest_run(request: object) -> float:
 
 def record_own_state(task_id: str, state: str) -> None:
     """Record that this process has stored a state. If a running task has reported it, the task's outcome replaces it."""
-    task = get_current_task()
-    request = task.request if task else _requests.get(task_id)
-    if request is None or request.id != task_id:
+    request = _own_request(task_id)
+    if request is None:
         return
     setattr(request, RETRY_STORED, False)
     if state in states.READY_STATES:
         setattr(request, SINCE, time.time())
+
+
+def _own_request(task_id: str) -> Any:
+    """Return the request of the run that is storing a state under its own ID, possibly through a task that it has called, or None."""
+    running = _task_stack.stack
+    if not running:
+        return _requests.get(task_id)
+    return next((task.request for task in running if task.request.id == task_id), None)
 
 
 def since(request: object, state: str) -> float:
