@@ -101,6 +101,25 @@ def test_nested_header_waits_for_a_task_whose_id_was_used_before():
 
 
 @with_django
+def test_reading_a_header_may_take_longer_than_the_join_timeout():
+    chord = Chord(["a", "bc", "d"])
+    # Each look at the clock finds that the timeout has passed. Celery 5.7's own join tolerates that, but 5.5's does not.
+    clock = itertools.count(step=chord.backend.app.conf.result_chord_join_timeout + 1)
+    with mock.patch("celery.result.time", mock.Mock(monotonic=lambda: next(clock))):
+        chord.finish("abcd")
+    assert chord.events == [["A", ["B", "C"], "D"]]
+
+
+@with_django
+def test_header_is_read_although_another_thread_forbids_joins():
+    chord = Chord("ab")
+    # Celery has one flag for all threads, and each join restores it at its end.
+    with mock.patch("celery.result.task_join_will_block", return_value=True):
+        chord.finish("ab")
+    assert chord.events == [["A", "B"]]
+
+
+@with_django
 def test_replay_reads_the_header_twice_however_many_tasks_failed():
     ids = "abcdefghij"
     chord = Chord(ids)

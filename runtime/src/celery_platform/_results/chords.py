@@ -16,7 +16,7 @@ from celery.app.task import Context
 from celery.backends.base import Backend
 from celery.canvas import Signature, _chain
 from celery.exceptions import ChordError, TaskRevokedError
-from celery.result import AsyncResult, GroupResult, ResultSet, allow_join_result
+from celery.result import AsyncResult, ResultSet
 from celery.utils.functional import maybe_list
 
 from celery_platform._compat import extensions
@@ -149,11 +149,13 @@ def is_replayed(request: Context) -> bool:
     return bool(delivery.get("replayed"))
 
 
-def joined(backend: Backend, header: GroupResult) -> list[Any]:
-    """Return the stored results of a finished header. Raises the exception of a task that has failed."""
-    join = header.join_native if header.supports_native_join else header.join
-    with allow_join_result():
-        return list(join(timeout=backend.app.conf.result_chord_join_timeout, propagate=True))
+def joined(backend: Backend, result: AsyncResult | ResultSet) -> Any:
+    """Return the stored results of a finished header, nested like its groups. Raises the exception of a task that has failed."""
+    # Celery 5.5's `join` has one timeout for all reads, which a large header exceeds.
+    if isinstance(result, ResultSet):
+        return [joined(backend, member) for member in result.results]
+    # `allow_join_result` would set a flag that other threads reset.
+    return result.get(timeout=backend.app.conf.result_chord_join_timeout, disable_sync_subtasks=False)
 
 
 def send_body(backend: Backend, request: Context, results: Callable[[], list[Any]], has_failed: bool = False) -> None:
