@@ -4,11 +4,13 @@ import functools
 import itertools
 import multiprocessing
 import time
+from contextlib import suppress
 from datetime import timedelta
 from unittest import mock
 
 from celery import Celery
 from celery.app.task import Context
+from kombu.exceptions import OperationalError
 
 from celery_platform._compat import extensions
 from celery_platform._results import chords, database_chords, storing
@@ -173,6 +175,24 @@ def test_task_that_ignores_its_result_can_report_its_success():
     chord.backend.store_result("a", "reported", "SUCCESS")
     chord.backend.mark_as_done("a", "ignored", Context(id="a", group="header", chord=chord.body), False)
     assert chord.events == [["reported"]]
+
+
+@with_django
+def test_earlier_success_does_not_stand_for_an_unstored_failure():
+    chord = Chord("a")
+    chord.backend.store_result("a", "earlier", "SUCCESS")
+    chord.backend.mark_as_failure("a", KeyError(), request=Context(id="a", group="header", chord=chord.body), store_result=False)
+    assert chord.events == ["errback", "letter"]
+
+
+@with_django
+def test_chord_survives_an_outage_while_its_body_is_sent():
+    chord = Chord("a")
+    outage = OperationalError("the broker is down")
+    with mock.patch.object(type(chord.body), "delay", side_effect=outage), suppress(OperationalError):
+        chord.finish("a")
+    chord.finish("a")
+    assert chord.events == [["A"]]
 
 
 @with_django

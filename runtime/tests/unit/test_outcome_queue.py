@@ -4,7 +4,10 @@ from types import SimpleNamespace
 from unittest import mock
 
 import pytest
+from celery.exceptions import Ignore
+from celery.worker.request import Request
 
+from celery_platform._core.constants import STORE_OUTCOME
 from celery_platform._execution import outcome_queue
 from celery_platform._execution.outcome_queue import BATCH_SIZE, HOLD_TIME, INTERVAL
 
@@ -37,6 +40,21 @@ def test_outage_is_probed_with_one_outcome_at_intervals(reader):
             outcome_queue._OutcomeRequest.postponed_at = now + 0.05
 
     assert sizes == [1, 0, 1, BATCH_SIZE, 0, 1]
+
+
+@pytest.mark.parametrize(
+    ("name", "error", "is_postponed"), [(STORE_OUTCOME, Ignore(), True), (STORE_OUTCOME, KeyError(), False), ("other", Ignore(), False)]
+)
+def test_outcome_that_is_postponed_again_delays_the_next_attempt(reader, monkeypatch, name, error, is_postponed):
+    monkeypatch.setattr(Request, "on_failure", mock.Mock())
+    monkeypatch.setattr(outcome_queue, "time", SimpleNamespace(monotonic=lambda: 0))
+    request = object.__new__(outcome_queue._OutcomeRequest)
+    request.name = name
+
+    request.on_failure(SimpleNamespace(exception=error))
+    reader._advance(INTERVAL - 0.1)
+
+    assert len(reader.batch) == (0 if is_postponed else 1)
 
 
 @pytest.mark.parametrize("has_started", [False, True])

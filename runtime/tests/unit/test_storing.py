@@ -8,9 +8,11 @@ import pytest
 from celery import Celery, chord, group
 from celery.app.task import Context
 from celery.backends.cache import CacheBackend
+from celery.exceptions import ChordError
 from kombu.exceptions import OperationalError
 
 from celery_platform._compat import extensions
+from celery_platform._core.context import assigned
 from celery_platform._core.layout import OUTCOMES
 from celery_platform._results import chords, ordering, retries, storing
 from celery_platform._results.postponed import Outcome
@@ -153,6 +155,32 @@ def test_success_of_another_run_is_counted_in_place_of_a_failure(backend, seen):
     assert (seen.counted, seen.called) == ([("task", "SUCCESS")], [])
 
 
+def test_waiting_retry_does_not_replace_the_failure_of_the_next_run(backend, seen):
+    backend.is_down = True
+    backend.mark_as_retry("task", KeyError(), request=run())
+    retry = Outcome.received(backend, seen.sent[0][1][0])
+    backend.is_down = False
+    seen.clock += 4 * TIMEOUT
+    backend.mark_as_failure("task", KeyError(), request=run())
+
+    assert backend._store_or_postpone(retry)
+    assert backend.get_state("task") == "FAILURE"
+
+
+@pytest.mark.parametrize(("outer_errback", "counted"), [("shared", []), ("own", [("inner body", "FAILURE")])])
+def test_failed_chord_is_counted_unless_it_has_called_the_errback_of_the_outer_chord(backend, seen, outer_errback, counted):
+    def body(task_id, errback):
+        return backend.app.signature("step", task_id=task_id).on_error(backend.app.signature("inline", [errback]))
+
+    inner = body("inner body", "shared").set(chord=body("outer body", outer_errback), group_id="outer header")
+
+    with assigned(storing._current, Outcome("FAILURE", "task", KeyError(), None, {})):
+        chords.fail(backend, Context(group="inner header", chord=inner), ChordError("failed"))
+
+    assert (seen.called, seen.counted) == (["shared"], counted)
+    assert backend.get_state("outer body") == ("PENDING" if counted else "FAILURE")
+
+
 @pytest.mark.parametrize("call", ["__call__", "apply"])
 def test_failure_replaces_a_success_that_a_called_task_has_reported(backend, seen, call):
     app = backend.app
@@ -179,11 +207,12 @@ def test_unreachable_header_tasks_are_counted(backend, seen, state, value):
     def task(name):
         return backend.app.signature("step", task_id=name)
 
-    place = {"chord": task("body"), "group_id": "header"}
+    # Celery 5.5 expects an ID on each step of a chain.
+    place = {"chord": task("body"), "group_id": "header", "task_id": "step"}
     steps = [
         group(task("left"), task("right")).set(**place),
         chord([task("inner")], task("inner body")).set(**place),
-        chord([task("inner")], task("placed body").set(**place)),
+        chord([task("inner")], task("placed body").set(**place | {"task_id": "placed body"}), task_id="step"),
         task("no member"),
     ]
 
