@@ -327,7 +327,7 @@ def test_name_that_a_service_cannot_get_is_skipped_and_reported(tmp_path):
     assert [remark.split("It names ")[1].split(",")[0] for remark in remarks] == ["my-flag", "app.name", "1ST"]
 
 
-@pytest.mark.parametrize("rest", ["ab/hunter2+cd", "ab/hunter2+=", "1hunter2" * 8])
+@pytest.mark.parametrize("rest", ["ab/hunter2+cd", "ab/hunter2+=", "1hunter2" * 8, "sk-hunter2", "1hunter2=", "a-hunter2=="])
 def test_unquoted_secret_on_several_lines_is_not_truncated(tmp_path, rest):
     write(tmp_path, {".env": f"KEY=AAAA\n{rest}\nB=1"})
 

@@ -84,8 +84,10 @@ def read(path: Path, *, strict: bool = True, warn: Callable[[str], None] = lambd
     for name, value, (line, number), is_invalid in parse_stream(io.StringIO(text, newline=None)):
         blank_lines = line.removesuffix(line.lstrip()).count("\n")
         place = f"Line {number + blank_lines} of {path}"
-        # Any other name could be a line of a secret that lacks its quotes. Skipping that line would truncate the secret.
-        is_name = not name or NAME.fullmatch(name) or SKIPPED_NAME.fullmatch(name)
+        # Any other line could continue a secret that lacks its quotes, and end with base64's padding. Skipping it would truncate the
+        # secret, and the warning would print the rest.
+        has_value = bool((value or "").strip("="))
+        is_name = not name or NAME.fullmatch(name) or (has_value and SKIPPED_NAME.fullmatch(name))
         expandable = "" if line.partition("=")[2].lstrip().startswith("'") else value or ""
         plain = REQUIRED_REFERENCE.sub(r"${\1}", expandable)
         atoms = list(parse_variables(plain))
