@@ -1,5 +1,7 @@
 """The edits of a vault that `secrets` and `rotate` refuse."""
 
+import json
+
 import pytest
 from ansible_collections.celery_platform.stack.plugins.action.generate_secrets import rewritten
 
@@ -18,3 +20,16 @@ def test_edit_that_would_be_read_as_another_value_is_refused():
 def test_inline_encrypted_value_is_not_replaced_by_plain_text():
     with pytest.raises(ValueError, match="encrypts vault_redis inline"):
         rewritten("vault_redis: !vault |\n  $ANSIBLE_VAULT;1.1;AES256\n  6162\n", {"vault_redis": "new"})
+
+
+@pytest.mark.parametrize("present", ["", "vault_redis: old\n"])
+def test_shared_mapping_with_a_key_of_the_same_name_does_not_block_an_edit(present):
+    text = "vault_staging: &other {vault_redis: kept}\nvault_demo: *other\n"
+
+    assert rewritten(text + present, {"vault_redis": "new"}) == f"{text}vault_redis: new\n"
+
+
+def test_json_that_is_not_valid_yaml_is_edited():
+    edited = rewritten(json.dumps({"vault_greeting": "\N{WAVING HAND SIGN}"}), {"vault_redis": "new"})
+
+    assert json.loads(edited) == {"vault_greeting": "\N{WAVING HAND SIGN}", "vault_redis": "new"}

@@ -6,19 +6,20 @@ from collections import Counter
 
 import yaml
 
-from .yaml_values import Loader
+from .yaml_values import Loader, is_json
 
 
 def shared_names(text: str) -> set[str]:
-    """Return the keys, at any depth, whose value is also used elsewhere, as a whole or in part. Raises YAMLError."""
-    root = yaml.compose(text, Loader=Loader)
-    if root is None:
+    """Return the variables whose value is also used elsewhere, as a whole or in part. Raises YAMLError."""
+    # JSON has no aliases, and YAML's parser rejects some of its escapes.
+    root = None if is_json(text) else yaml.compose(text, Loader=Loader)
+    if not isinstance(root, yaml.MappingNode):
         return set()
-    nodes = _tree(root)
-    uses = Counter(child for node in nodes for child in _children(node))
+    uses = Counter(child for node in _tree(root) for child in _children(node))
     shared = {part for node, count in uses.items() if count > 1 for part in _tree(node)}
-    pairs = [pair for node in nodes if isinstance(node, yaml.MappingNode) for pair in node.value]
-    return {str(key.value) for key, value in pairs if shared & _tree(value)}
+    # The entries of a `<<` key are variables too.
+    Loader("").flatten_mapping(root)
+    return {str(key.value) for key, value in root.value if shared & _tree(value)}
 
 
 def _children(node: yaml.Node) -> list[yaml.Node]:
