@@ -1,5 +1,6 @@
 """Which files of an application's repository a release contains."""
 
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -63,3 +64,16 @@ def test_nested_python_files_are_named_until_confirmed():
 
     assert "also excludes shop/inventory/tasks.py. Write /inventory" in warning
     assert not list(exclusions.nested_python_warnings(names, ["inventory", "*/inventory"]))
+
+
+def git(source, *arguments):
+    subprocess.run(["git", "-C", source, *arguments], check=True, capture_output=True)
+
+
+def test_submodule_with_secrets_need_not_be_checked_out(tmp_path):
+    write(tmp_path, {"tasks.py": ""})
+    (tmp_path / ".env.d").mkdir()
+    git(tmp_path, "init")
+    git(tmp_path, "update-index", "--add", "--cacheinfo", f"160000,{'1' * 40},.env.d")
+
+    assert chosen(tmp_path) == {"tasks.py"}

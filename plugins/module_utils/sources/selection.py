@@ -91,6 +91,9 @@ def files_of(folder: Path, exclude: Sequence[str], top: Path | None = None) -> I
         if not name.endswith("/"):
             if path.is_file() or path.is_symlink():
                 yield path
+        elif exclusions.is_excluded(below_top / name, DOTENV):
+            # No release has the files of such a submodule, so it need not be checked out.
+            continue
         elif (path / ".git").exists():
             yield from files_of(path, exclude, top)
         elif path.exists():
