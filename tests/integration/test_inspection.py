@@ -185,6 +185,7 @@ def test_application_that_does_not_load_is_still_described(tmp_path):
 
     assert found.settings["celery_app_application"] == "shop:app"
     assert "missing_library" in found.obstacles[0].text
+    assert "celery_app_deploy_commands" in " ".join(found.unchecked)
 
 
 @pytest.mark.parametrize(

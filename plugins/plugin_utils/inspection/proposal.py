@@ -52,8 +52,7 @@ def propose(installation: Installation, *, has_cache: bool = True) -> tuple[Prop
     _queues(proposal, installation, loaded)
     if findings.remote_control:
         proposal.settings["celery_app_producer_control"] = True
-    if not loaded.plain.error:
-        _migration(proposal, installation, loaded)
+    _migration(proposal, installation, loaded)
     if not installation.failure:
         variables.propose(proposal, installation, loaded, has_cache=has_cache)
     if loaded.plain.error:
@@ -254,7 +253,11 @@ def _alembic_programs(installation: Installation, loaded: Loaded) -> Iterator[st
 
 def _migration(proposal: Proposal, installation: Installation, loaded: Loaded) -> None:
     report = loaded.marked
-    if report.is_django and report.database in ("", "dummy"):
+    if loaded.plain.error:
+        # A guessed command could let a lab migrate a real database whose address is fixed in the settings.
+        problem = "no command is derived until the application loads, and its queues may be incomplete"
+        proposal.unchecked.append(f"Migrations: {problem}. To deploy anyway, set celery_app_deploy_commands and celery_app_queues.")
+    elif report.is_django and report.database in ("", "dummy"):
         proposal.undecided.append("Migrations: Django has no database. If it has one in production, set celery_app_deploy_commands.")
     elif report.has_migrations:
         proposal.settings["celery_app_deploy_commands"] = [f"{_management_command(installation, loaded)} migrate --noinput"]
