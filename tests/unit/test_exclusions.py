@@ -77,3 +77,18 @@ def test_submodule_with_secrets_need_not_be_checked_out(tmp_path):
     git(tmp_path, "update-index", "--add", "--cacheinfo", f"160000,{'1' * 40},.env.d")
 
     assert chosen(tmp_path) == {"tasks.py"}
+
+
+def test_only_unchanged_tracked_samples_of_env_files_are_packaged(tmp_path):
+    write(tmp_path, dict.fromkeys((".env", ".env.production", ".env.example", ".env.sample"), "KEY="))
+    git(tmp_path, "init")
+    git(tmp_path, "add", "--force", ".")
+    write(tmp_path, {".env.sample": "KEY=secret", ".env.template": "KEY=secret"})
+
+    assert chosen(tmp_path) == {".env.example"}
+
+
+def test_env_file_outside_a_repository_is_not_packaged(tmp_path):
+    write(tmp_path, dict.fromkeys((".env", ".env.production", ".env.example"), "KEY="))
+
+    assert chosen(tmp_path) == {".env.example"}

@@ -41,6 +41,18 @@ def test_packing_error_shows_no_login_or_token(monkeypatch, tmp_path):
     assert result == {"failed": True, "msg": "******** refused ********"}
 
 
+def test_packing_warning_shows_no_token(monkeypatch, tmp_path):
+    def pack_release(_request, warn, **_):
+        warn("Retried with tok3n")
+        raise release.PackingError("Refused")
+
+    monkeypatch.setattr(release, "pack_release", pack_release)
+
+    result = release.pack(dict.fromkeys(release.PATHS, str(tmp_path)) | {"environment": {"GIT_TOKEN": "tok3n"}})
+
+    assert result["warnings"] == ["Retried with ********"]
+
+
 def test_short_value_of_a_build_variable_leaves_the_release_intact(monkeypatch, tmp_path):
     packed = PackedRelease("1a2b", "c0ffee1", "/home/build/1a2b.tar", ["lib @ https://tok3n@git.example/lib"], {}, ["libpq-dev"])
     monkeypatch.setattr(release, "pack_release", mock.Mock(return_value=packed))

@@ -11,6 +11,12 @@ def test_edit_that_would_change_another_variable_is_refused():
         rewritten("vault_redis: &shared old\nvault_environment:\n  DATABASE_PASSWORD: *shared\n", {"vault_redis": "new"})
 
 
+@pytest.mark.parametrize("text", ["vault_keys: [&key old]\nvault_copy: [*key]\n", "defaults: &all {vault_keys: [old]}\n<<: *all\n"])
+def test_secret_that_is_shared_in_a_list_or_a_merged_mapping_is_not_replaced(text):
+    with pytest.raises(ValueError, match="shares vault_keys through a YAML anchor"):
+        rewritten(text, {"vault_keys": ["old", "new"]})
+
+
 def test_edit_that_would_be_read_as_another_value_is_refused():
     # The tag of the document would keep the template from being rendered.
     with pytest.raises(ValueError, match="Change these variables manually: vault_cache"):
