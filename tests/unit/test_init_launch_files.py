@@ -134,6 +134,7 @@ def test_beat_commands_that_lead_to_the_same_settings_raise_no_question(tmp_path
         ("compose.yml", compose("-Q mail", "deploy: global", "environment: 1", "token: !vault x")),
         ("compose.yml", compose("-Q ${QUEUE:?name a queue}", "environment: {QUEUE: mail}")),
         ("compose.yml.j2", compose("-Q mail", "user: {{ shop_user }}")),
+        ("compose.yml", compose("--hostname= -Q mail")),
         ("a.service", unit("-Q mail", "Environment=NOTE=it's", "ExecStart")),
         ("a.conf", "[program:idle]\n[program:a]\ncommand=celery -A shop worker -Q mail"),
         ("fly.toml", 'processes = {\n  w = "celery -A shop worker -Q mail",\n}'),
@@ -152,9 +153,18 @@ def test_supervisors_own_variables_reach_its_programs(tmp_path):
 
 
 @pytest.mark.parametrize(
+    ("first_line", "expected"), [("[celery]", {}), ("[ -d /run/celery ] || mkdir /run/celery", {SETTINGS: "shop.other"})]
+)
+def test_conf_file_sets_variables_only_if_it_has_no_sections(tmp_path, first_line, expected):
+    assert read(tmp_path, {"celery.conf": f"{first_line}\n{SETTINGS}=shop.other\n"}).examples == expected
+
+
+@pytest.mark.parametrize(
     ("name", "text", "reason"),
     [
         ("compose.yml", compose("", "password: hunter2: x"), "not valid YAML at line 5"),
+        ("compose.yml", compose("", "tty: !!bool hunter2"), "not valid YAML"),
+        ("compose.yml", compose("", "since: !!timestamp hunter2"), "not valid YAML"),
         ("chart/worker.yaml", "{{- if .Values.on }}\n" + compose(""), "a template, or not valid YAML"),
         ("a.conf", "hunter2\n[program:a]\ncommand=celery -A shop worker", "not a valid INI file"),
         ("heroku.yml", "run:\n  worker: celery -A shop worker", "no plain `celery worker`"),

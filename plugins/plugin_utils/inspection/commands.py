@@ -164,7 +164,9 @@ def _parse(variables: dict[str, str], rest: list[str], found: Command) -> Comman
             found.kind = word
             found.words.append(word)
         elif match := re.fullmatch(r"(--\w[\w-]*|-\w)(:[^=]+)?=?(.*)", word, re.DOTALL):
-            _option(found, match[1], match[2] or "", match[3], rest)
+            # After `=`, even an empty value is complete.
+            following = [] if word.endswith("=") else rest
+            _option(found, match[1], match[2] or "", match[3], following)
         elif found.kind == "multi" and re.fullmatch(r"[\w${}@.%-]+", word):
             # The action, and the names or the number of the nodes.
             found.words.append(word)

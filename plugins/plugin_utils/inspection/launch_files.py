@@ -21,6 +21,8 @@ from ..inventories.env_file import NAME
 SERVICE_LISTS = ("services", "containers", "workers")
 COMMAND_KEYS = ("entrypoint", "command", "args", "startCommand", "dockerCommand", "run_command")
 HERE_DOCUMENT = re.compile(r"""(?ms)<<-? *["']?(\w+).*?^\t*\1$""")
+#: The shell's `[` is followed by a space.
+INI_SECTION = re.compile(r"(?m)^\s*\[\w")
 TEMPLATE_EXPRESSION = re.compile(r"\{\{.*?\}\}")
 
 
@@ -160,9 +162,11 @@ def _unit(text: str) -> Iterator[Service]:
 
 
 def _supervisord(text: str) -> Iterator[Service]:
-    if not re.search(r"(?m)^\s*\[program:", text):
+    if not INI_SECTION.search(text):
         # Celery's guide to daemons gives a file of variables this suffix.
         yield from _script(text)
+        return
+    if "[program:" not in text:
         return
     parser = configparser.ConfigParser(interpolation=None, allow_no_value=True, strict=False, inline_comment_prefixes=(";", "#"))
     _parse_ini(parser, text)
@@ -196,8 +200,8 @@ def _yaml(text: str) -> Iterator[Service]:
     text = re.sub(r" !(reset|override)\b", "", text)
     try:
         documents = list(yaml.load_all(text, _Loader))
-    # The parser raises ValueError for an impossible date.
-    except (yaml.YAMLError, ValueError) as error:
+    # The parser raises the other errors for an impossible date, and for a value that does not fit its tag.
+    except (yaml.YAMLError, AttributeError, KeyError, ValueError) as error:
         mark = getattr(error, "problem_mark", None)
         raise Unreadable(f"not valid YAML at line {mark.line + 1}" if mark else "not valid YAML") from error
     for document in documents:
