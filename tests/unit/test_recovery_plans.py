@@ -59,10 +59,11 @@ def test_backup_without_an_id_brings_schedules_and_pauses_back_to_an_emptied_red
     assert plan(live="", id_="")["selection"]["reschedule"]
 
 
-def test_loss_of_only_the_results_revives_no_schedule_or_pause():
+def test_loss_of_only_the_results_revives_no_countdown_or_pause():
     found = plan(live="old", record={"time": 1, "brokers": {"redis": {"id": "old", "places": ["0", "1"]}}})
 
     assert (found["pauses"], found["selection"]["reschedule"]) == ({}, False)
+    assert found["selection"]["lost_databases"] == {"0": False, "1": True}
 
 
 @pytest.mark.parametrize(("program", "revoked"), [("true", ["one"]), ("false", [])])

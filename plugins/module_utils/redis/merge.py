@@ -31,8 +31,10 @@ class Selection:
     #: Empty for all applications.
     application: str = ""
     only_dead_letters: bool = False
-    #: Whether countdowns, RedBeat's entries and pauses return. If Redis has not lost its data, a missing one was removed on purpose.
+    #: Whether countdowns and pauses return. If Redis has not lost its tasks, a missing one was removed on purpose.
     reschedule: bool = True
+    #: Whether each database has lost its data, by its number. `reschedule` stands for a database that is not listed.
+    lost_databases: Mapping[str, bool] = field(default_factory=dict)
     revoked: Mapping[str, Sequence[str]] = field(default_factory=dict)
     replayed: Mapping[str, Sequence[str]] = field(default_factory=dict)
     purged: Mapping[str, Sequence[str]] = field(default_factory=dict)
@@ -288,7 +290,10 @@ class Merge:
                     found[kind].add(key)
         self.unknown += [_text(key) for key in found[restored_keys.UNKNOWN] if not self._target("EXISTS", key)]
         if not self._selection.reschedule:
-            found[restored_keys.PAUSES] = found[restored_keys.SCHEDULES] = set()
+            found[restored_keys.PAUSES] = set()
+        # RedBeat's entries are in the database of the results if there is one, which can be lost without the tasks.
+        if not self._selection.lost_databases.get(str(database), self._selection.reschedule):
+            found[restored_keys.SCHEDULES] = set()
         keys = restored_keys.Keys(self._source, self._target)
         schedules = found[restored_keys.SCHEDULES]
         return {

@@ -48,13 +48,17 @@ def kept_places(answers: Answers, broker: str, id_: str) -> set[str]:
     return {place for server in _servers(answers, broker) for place, found in server.items() if found == id_}
 
 
+def recorded_places(answers: Answers, broker: str) -> list[str]:
+    """Return the databases or vhosts that must have the ID, according to the newest record."""
+    return places_of(broker, _newest(_records(answers)).get("brokers", {}).get(broker, {}))
+
+
 def is_intact(answers: Answers, broker: str, id_: str, place: str = "") -> bool:
     """Return whether a database or vhost has an ID. The server's own ID stands for a place that the record does not have."""
     # Backups before version 0.10.0 have no ID, and neither has an emptied broker.
     if not id_:
         return False
-    entry = _newest(_records(answers)).get("brokers", {}).get(broker, {})
-    if place not in places_of(broker, entry):
+    if place not in recorded_places(answers, broker):
         place = SERVER_PLACES[broker]
     return id_ in _ids(answers, broker, [place])
 

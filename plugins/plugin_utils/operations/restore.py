@@ -12,7 +12,7 @@ from ...module_utils.host.text import duration
 from ..commands import command
 from .backup import application_hosts, rabbitmq_host
 from .backup_reports import MOST_SHOWN, backup_time, manifest_lines, redis_masters
-from .data_identity import is_intact
+from .data_identity import is_intact, recorded_places
 from .history_effects import History
 from .options import RefusedError
 
@@ -114,6 +114,8 @@ def plan(
         result["files"][result["redis"]] = [REDIS_FILE]
         result["selection"] = {"application": chosen, "only_dead_letters": only_letters, "reschedule": has_lost_tasks("redis")}
         result["selection"]["refusals"] = refusals
+        saved_id, databases = manifest.get("data", {}).get("redis", ""), recorded_places(answers, "redis")
+        result["selection"]["lost_databases"] = {number: not is_intact(answers, "redis", saved_id, number) for number in databases}
         for effect in (*REMOVALS, "resumed"):
             result["selection"][effect] = {name: history.targets(effect, name) for name in hosts}
     elif REDIS_FILE in files:
