@@ -153,10 +153,12 @@ class Merge:
                 live[entry.task] -= 1
                 paired.add((entry.store, entry.field))
         for entry in entries(self._source, saved):
-            is_present = (entry.store, entry.field) in paired or rules.pair(waiting, entry.task)
-            # A dead letter with another key is another message with the same ID.
-            if not is_present and not entry.is_letter:
-                is_present = rules.pair(failed, entry.task)
+            if (entry.store, entry.field) in paired:
+                is_present = True
+            elif entry.is_letter:
+                is_present = rules.pair_with_replay(waiting, failed, entry.task, self._situations[entry.task[0]])
+            else:
+                is_present = rules.pair(waiting, entry.task) or rules.pair(failed, entry.task)
             self._decide(entry, is_present)
 
     def _decide(self, entry: Entry, is_present: bool) -> None:

@@ -104,9 +104,25 @@ def test_dead_letter_is_not_mistaken_for_another_with_its_id(app, restore):
     decisions, [added] = restore(lines, stored=[tuesday])
 
     assert (decisions, added.key) == ({"doubtful": 1, "present": 1}, monday.key)
-    assert restore(lines[:1], present=["id"])[0] == {"present": 1}
     assert restore([task()], stored=[tuesday])[0] == {"present": 1}
     assert restore([lines[1], task()], stored=[tuesday])[0] == {"present": 1, "restored": 1}
+
+
+@pytest.mark.parametrize(
+    ("situation", "if_waiting", "if_failed"),
+    [
+        ({"is_lost": True}, "doubtful", "doubtful"),
+        ({"is_lost": False}, "present", "present"),
+        ({"is_lost": False, "only_dead_letters": True}, "present", "doubtful"),
+    ],
+)
+def test_live_message_is_the_replay_of_a_dead_letter_only_in_an_intact_broker(app, restore, situation, if_waiting, if_failed):
+    _, templates = restore([task(argsrepr="saved", retries=1), task(argsrepr="live", retries=2)])
+    saved, live = (replace(template, reason="failed") for template in templates)
+    lines = [rules.line(rules.DEAD_LETTERS, document=DocumentStore(app).write(saved))]
+
+    assert restore(lines, present=["id"], **situation)[0] == {if_waiting: 1}
+    assert restore(lines, stored=[live], **situation)[0] == {if_failed: 1}
 
 
 def test_restored_tasks_keep_their_order_and_have_separate_keys(restore):
