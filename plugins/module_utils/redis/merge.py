@@ -183,7 +183,7 @@ class Merge:
         content, _ = restored_letters.unpacked(store, entry.message)
         headers = restored_letters.headers_of(content)
         is_revoked = revoke_rules.is_revoked(headers, self._revokes_of(store))
-        is_in_chord = rules.may_be_in_chord(headers, restored_letters.body_of(content))
+        is_in_chord = is_revoked and rules.may_be_in_chord(headers, restored_letters.body_of(content))
         # A held task has a negative score.
         is_future = kind == rules.SCHEDULED and self._scores_of(store).get(entry.field, 0) > time.time()
         return rules.Saved(kind, (id_,), is_revoked=is_revoked, is_in_chord=is_in_chord, is_future=is_future, state=state)

@@ -80,9 +80,12 @@ def test_only_a_result_since_the_backup_counts(result, state):
     [
         ({"group": "id"}, b'[[], {}, {"chord": {"task": "total"}}]', True),
         ({"group": "id"}, b'[[], {}, {"chord": null}]', False),
+        ({"group": None}, b'[[], {}, {"chord": null, "chain": [{"options": {"chord": {"task": "total"}}}, {"options": {}}]}]', True),
+        ({"group": None}, b'[[], {}, {"chord": null, "chain": [{"options": {}}]}]', False),
+        ({"group": None}, b"[[], {}, null]", False),
         ({"group": "id"}, b"\x02ciphertext", True),
         ({"group": None}, b"\x02ciphertext", False),
     ],
 )
-def test_group_member_is_in_a_chord_unless_its_body_shows_otherwise(headers, body, expected):
+def test_body_shows_whether_a_chord_waits_for_a_task(headers, body, expected):
     assert may_be_in_chord(headers, body) == expected

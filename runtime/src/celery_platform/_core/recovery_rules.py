@@ -72,7 +72,7 @@ class Saved:
     is_present: bool = False
     #: Whether a revoke in the backup, the broker or the history stops it.
     is_revoked: bool = False
-    #: Whether a chord may wait for it.
+    #: Whether a chord may wait for it. This matters only if it is revoked.
     is_in_chord: bool = False
     #: Whether it is a countdown that is not yet due.
     is_future: bool = False
@@ -162,14 +162,13 @@ def pair_with_replay(waiting: Counter[Any], failed: Counter[Any], task: object, 
 
 
 def may_be_in_chord(headers: Mapping[str, Any], body: bytes) -> bool:
-    """Return whether a chord may wait for a task. Only its body tells a chord from a plain group, and the body may not be JSON."""
-    if not headers.get("group"):
-        return False
+    """Return whether a chord may wait for a task or for a later step of its chain. Unless the body is JSON, any group may be a chord."""
     try:
         _, _, canvas = json.loads(body)
-        return bool(canvas["chord"])
-    except (LookupError, TypeError, ValueError, RecursionError):
-        return True
+        steps = canvas.get("chain") or ()
+        return bool(canvas["chord"]) or any(step["options"].get("chord") for step in steps)
+    except (AttributeError, LookupError, TypeError, ValueError, RecursionError):
+        return bool(headers.get("group"))
 
 
 def restored_key(id_: str, failed: float) -> str:

@@ -169,12 +169,13 @@ class Restore:
         return rules.decide(saved, self._situation)
 
     def _decide_task(self, original: Original, kind: str) -> str:
+        has_revoke = is_revoked(original.headers, self._revokes, encode)
         saved = rules.Saved(
             kind,
             (original.id,),
             is_present=self._is_saved_twice(original) or rules.pair(self._waiting, original.id) or rules.pair(self._failed, original.id),
-            is_revoked=is_revoked(original.headers, self._revokes, encode),
-            is_in_chord=rules.may_be_in_chord(original.headers, original.body),
+            is_revoked=has_revoke,
+            is_in_chord=has_revoke and rules.may_be_in_chord(original.headers, original.body),
             is_future=rules.due_time(original.headers) > time.time(),
             # Only a restore of version 0.10.0 set tasks aside in RabbitMQ, because they may have run.
             has_place=kind != rules.SET_ASIDE and original.queue in self._app.amqp.queues,
