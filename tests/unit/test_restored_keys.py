@@ -88,6 +88,16 @@ def test_replay_of_all_skips_a_restored_dead_letter():
     assert (failure.may_have_run, restored.may_have_run, restored.key) == (False, True, failure.key)
 
 
+def test_counts_of_a_lost_chord_are_written_before_its_size_and_claim(monkeypatch):
+    live = {b"waiting.s", b"ended.c"}
+    target = SimpleNamespace(pipeline=lambda commands: [len(live.intersection(keys)) for _, *keys in commands])
+    monkeypatch.setattr(restored_keys.Keys, "missing", lambda _, keys, merges: keys)
+
+    written = restored_keys.Keys(Mock(), target).chords([b"lost.c", b"lost.s", b"lost.j", b"waiting.j", b"ended.j"])
+
+    assert list(written) == [b"lost.j", b"lost.s", b"lost.c"]
+
+
 def test_restored_result_keeps_its_expiry():
     source = Mock(return_value=[b"result"])
     source.pipeline.side_effect = [["string"], [5000]]
