@@ -95,6 +95,18 @@ def test_repeated_runs_send_one_body_and_leave_no_rows():
 
 
 @with_django
+def test_sending_a_chord_begins_with_a_write():
+    """SQLite lets a transaction wait for another writer only if it has read nothing yet."""
+    from django.db import connection
+    from django.test.utils import CaptureQueriesContext
+
+    with CaptureQueriesContext(connection) as queries:
+        Chord("ab")
+
+    assert [query["sql"].split()[0] for query in queries] == ["BEGIN", "UPDATE", "INSERT", "COMMIT"]
+
+
+@with_django
 def test_nested_header_waits_for_a_task_whose_id_was_used_before():
     chord = Chord(["a", "bc"])
     chord.backend.store_result("c", "earlier", "SUCCESS")

@@ -75,7 +75,9 @@ class _DatabaseChords(extensions.Wrapper):
         sized["chord_size"] = len(list(chords.members_of(self.app.GroupResult(*header_result_args))))
         # A repeated run of the task before a chord sends the chord again, possibly at the same moment. The first counter stays.
         with suppress(IntegrityError), transaction.atomic(using=rows.db):
-            if rows.filter(group_id=group_id + FAILED).exists():
+            # After a read, SQLite would refuse the transaction's writes at once while another process is writing.
+            has_failed = rows.filter(group_id=group_id + FAILED).update(count=_hour())
+            if has_failed:
                 self._delete_chord(group_id)
             return super().apply_chord(header_result_args, sized, **kwargs)
         return None
