@@ -6,8 +6,8 @@ from support.incidents import runbook
 from support.incidents.lab import Lab
 from support.waiting import wait_for
 
-#: These need the firewall, backup recipients or a time service.
-OPTIONAL = ("nft ", "celery-stack -e production backup", "timedatectl timesync-status")
+#: These need the firewall, backups or a time service.
+OPTIONAL = ("nft ", "celery-stack -e production backup", "celery-stack -e production restore", "timedatectl timesync-status")
 #: These pages are about the monitoring host, and contact external services.
 MONITORING = {"AlertmanagerNotificationsFailing", "Watchdog"}
 #: This serves until it is interrupted. molecule/default/tests/test_console.py covers it.
