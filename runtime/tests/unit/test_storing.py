@@ -2,6 +2,7 @@
 
 import json
 import time
+from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import pytest
@@ -182,24 +183,47 @@ def test_failed_chord_is_counted_unless_it_has_called_the_errback_of_the_outer_c
 
 
 @pytest.mark.parametrize("call", ["__call__", "apply"])
-def test_failure_replaces_a_success_that_a_called_task_has_reported(backend, seen, call):
+@pytest.mark.parametrize("callee", ["another task", "itself"])
+@pytest.mark.parametrize("in_thread", [False, True])
+def test_failure_replaces_a_success_that_a_called_task_has_reported(backend, seen, call, callee, in_thread):
     app = backend.app
 
-    @app.task(name="report", shared=False)
+    @app.task(name="another task", shared=False)
     def report():
         backend.store_result("task", "reported", "SUCCESS")
 
-    @app.task(name="caller", bind=True, shared=False)
-    def caller(self):
-        setattr(self.request, ordering.SINCE, time.time() - 1)
-        getattr(report, call)()
+    @app.task(name="itself", bind=True, shared=False)
+    def caller(self, is_outermost=False):
+        if not is_outermost:
+            return report.run()
+        ordering._record_beginning(self, "task")
+        called = getattr(app.tasks[callee], call)
+        if in_thread:
+            with ThreadPoolExecutor() as threads:
+                threads.submit(called).result()
+        else:
+            called()
         return getattr(self.request, ordering.SINCE)
 
     request = run(errbacks=[app.signature("inline", ["errback"])])
-    setattr(request, ordering.SINCE, caller.apply(task_id="task").get())
+    setattr(request, ordering.SINCE, caller.apply([True], task_id="task").get())
     backend.mark_as_failure("task", KeyError(), request=request)
 
     assert seen.called == ["errback"]
+
+
+def test_success_that_another_run_in_the_process_stores_is_not_a_reported_state(backend, seen):
+    @backend.app.task(name="another task", bind=True, shared=False)
+    def store(self):
+        self.request.is_eager = False
+        backend.store_result("task", "of another run", "SUCCESS")
+
+    request = run(errbacks=[backend.app.signature("inline", ["errback"])])
+    ordering._record_beginning(SimpleNamespace(request=request), "task")
+    store.apply().get()
+    backend.mark_as_failure("task", KeyError(), request=request)
+
+    assert seen.called == []
 
 
 @pytest.mark.parametrize(("state", "value"), [("FAILURE", KeyError()), ("REVOKED", "expired")])

@@ -76,10 +76,13 @@ def record_own_state(task_id: str, state: str) -> None:
 
 def _own_request(task_id: str) -> Any:
     """Return the request of the run that is storing a state under its own ID, possibly through a task that it has called, or None."""
-    running = _task_stack.stack
-    if not running:
-        return _requests.get(task_id)
-    return next((task.request for task in running if task.request.id == task_id), None)
+    # A task that calls itself has several requests.
+    running = [request for task in _task_stack.stack for request in task.request_stack.stack]
+    for request in running:
+        if request.id == task_id:
+            return request
+    is_pool_thread = any(not (request.called_directly or request.is_eager) for request in running)
+    return None if is_pool_thread else _requests.get(task_id)
 
 
 def since(request: object, state: str) -> float:
