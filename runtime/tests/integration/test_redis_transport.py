@@ -653,6 +653,22 @@ def test_unread_replies_leave_no_permanent_wake_up(redis_url: str, server: redis
         assert not server.exists("wake-up:work")
 
 
+def test_reply_expires_if_its_requester_has_gone(shop: Site, server: redis.Redis) -> None:
+    app = shop.producer()
+    with shop.worker("--pool=solo"), app.connection_for_write() as connection:
+        mailbox = app.control.mailbox(connection)
+        mailbox._publish("ping", {}, reply_ticket="unread", channel=connection.default_channel)
+        replies = f"shop:{mailbox.reply_queue.name}"
+        wait_for("the reply", lambda: server.exists(replies), why=shop.log)
+    assert 0 < server.ttl(replies) <= 60
+
+
+def test_transient_tasks_do_not_expire(redis_url: str, server: redis.Redis) -> None:
+    with connect(redis_url) as connection:
+        send(connection, "task", delivery_mode=1)
+    assert server.ttl("work") == -1
+
+
 @since_5_7
 def test_messages_sent_at_once_wake_a_worker(redis_url: str, server: redis.Redis) -> None:
     with connect(redis_url) as connection:

@@ -41,8 +41,8 @@ from celery_platform._core.layout import tasks_key, times_key, wake_key
 if TYPE_CHECKING:
     from redis import Redis
 
-#: Seconds until the wake-up for a reply expires if no consumer takes it.
-WAKE_UP_EXPIRES = 60
+#: Seconds after the latest reply until unread remote control replies, and their wake-up, expire.
+REPLY_EXPIRES = 60
 #: Scheduled tasks that a purge deletes with one command, so that Redis is not blocked.
 PURGE_BATCH = 1000
 #: The share of the time until a deadline for which Redis waits for its replicas. The rest is for its reply.
@@ -122,7 +122,10 @@ class PublishingChannel(extensions.Wrapper):
         transient = message["properties"].get("delivery_mode") == TRANSIENT_DELIVERY_MODE
         if transient:
             # A reply queue can disappear at any time, and its wake-up must not outlive it.
-            commands.append(("pexpire", wake_key(queue), WAKE_UP_EXPIRES * 1000))
+            commands.append(("pexpire", wake_key(queue), REPLY_EXPIRES * 1000))
+        if transient and queue.endswith(".pidbox"):
+            # The requester deletes its queue when it stops reading. A later reply creates the list again.
+            commands.append(("pexpire", key, REPLY_EXPIRES * 1000))
         if batch is not None and not delay:
             for command in commands:
                 batch.add(*command)
