@@ -249,7 +249,7 @@ def test_an_application_that_is_taken_out_goes_and_the_other_stays(first: Node, 
     without.converge("-e", json.dumps({"site_abandon_data": ["library"]}))
 
     listed = first.host.check_output("systemctl list-units --all --plain --no-legend 'celery-*' | cut -d. -f1").split()
-    assert set(listed) == {unit for unit in UNITS["app1"] if "orders" in unit}
+    assert set(listed) == {unit for unit in UNITS["app1"] if "orders" in unit} | {"celery-platform-drain-copy"}
     assert first.show("celery-orders-worker@default", "MainPID") == before
     for gone in ("/etc/celery/library", "/opt/celery/library/current", "/etc/celery-producer/library"):
         assert not first.host.file(gone).exists, gone

@@ -1,4 +1,7 @@
-"""`celery-stack console` in Chromium, with one application on Redis and another on RabbitMQ."""
+"""`celery-stack console` in Chromium, with one application on Redis and another on RabbitMQ.
+
+This file's name sorts before test_applications.py, whose last test removes an application.
+"""
 
 import uuid
 
