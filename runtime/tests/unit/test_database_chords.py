@@ -95,15 +95,15 @@ def test_repeated_runs_send_one_body_and_leave_no_rows():
 
 
 @with_django
-def test_sending_a_chord_begins_with_a_write():
-    """SQLite lets a transaction wait for another writer only if it has read nothing yet."""
+def test_sending_a_new_chord_only_inserts_its_counter():
+    """After a read, SQLite does not wait for another writer. After an UPDATE, senders deadlock at MySQL's level REPEATABLE READ."""
     from django.db import connection
     from django.test.utils import CaptureQueriesContext
 
     with CaptureQueriesContext(connection) as queries:
         Chord("ab")
 
-    assert [query["sql"].split()[0] for query in queries] == ["BEGIN", "UPDATE", "INSERT", "COMMIT"]
+    assert [query["sql"].split()[0] for query in queries] == ["BEGIN", "INSERT", "COMMIT"]
 
 
 @with_django

@@ -73,13 +73,16 @@ class _DatabaseChords(extensions.Wrapper):
         # Django would count a nested group as one task.
         sized = copy.copy(body)
         sized["chord_size"] = len(list(chords.members_of(self.app.GroupResult(*header_result_args))))
-        # A repeated run of the task before a chord sends the chord again, possibly at the same moment. The first counter stays.
+        # The insert comes first, because MySQL's REPEATABLE READ locks a range for a missing row, so that senders would deadlock.
+        with suppress(IntegrityError), transaction.atomic(using=rows.db):
+            return super().apply_chord(header_result_args, sized, **kwargs)
+        # A repeated run of the task before a chord sends the chord again, possibly at the same moment. Only a failed chord starts anew.
         with suppress(IntegrityError), transaction.atomic(using=rows.db):
             # After a read, SQLite would refuse the transaction's writes at once while another process is writing.
             has_failed = rows.filter(group_id=group_id + FAILED).update(count=_hour())
             if has_failed:
                 self._delete_chord(group_id)
-            return super().apply_chord(header_result_args, sized, **kwargs)
+                return super().apply_chord(header_result_args, sized, **kwargs)
         return None
 
     def mark_as_done(self, task_id: str, result: Any, request: Any = None, store_result: bool = True, *args: Any, **options: Any) -> Any:
