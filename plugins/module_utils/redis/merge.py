@@ -72,6 +72,13 @@ class Entry(NamedTuple):
         """Whether the task is a dead letter."""
         return self.store.kind == rules.DEAD_LETTERS
 
+    @property
+    def ids(self) -> tuple[str, ...]:
+        """The task's ID, and a dead letter's key."""
+        if self.is_letter and isinstance(self.field, bytes):
+            return _text(self.task[1]), _text(self.field)
+        return (_text(self.task[1]),)
+
 
 def entries(client: Client, found: list[Store]) -> Iterator[Entry]:
     """Yield the tasks in these stores."""
@@ -156,7 +163,7 @@ class Merge:
             if (entry.store, entry.field) in paired:
                 is_present = True
             elif entry.is_letter:
-                is_present = rules.pair_with_replay(waiting, failed, entry.task, self._situations[entry.task[0]])
+                is_present = rules.pair_with_replay(waiting, failed, entry.task, entry.ids, self._situations[entry.task[0]])
             else:
                 is_present = rules.pair(waiting, entry.task) or rules.pair(failed, entry.task)
             self._decide(entry, is_present)
@@ -173,20 +180,20 @@ class Merge:
         self.added[decision] += 1
 
     def _facts(self, entry: Entry, is_present: bool) -> rules.Saved:
-        store, id_ = entry.store, _text(entry.task[1])
+        store = entry.store
         kind = rules.QUEUED if store.kind == "unacknowledged" else store.kind
         if is_present:
             return rules.Saved(kind, is_present=True)
         state = self._state_since_backup(entry)
-        if kind == rules.DEAD_LETTERS and isinstance(entry.field, bytes):
-            return rules.Saved(kind, (id_, _text(entry.field)), state=state)
+        if entry.is_letter:
+            return rules.Saved(kind, entry.ids, state=state)
         content, _ = restored_letters.unpacked(store, entry.message)
         headers = restored_letters.headers_of(content)
         is_revoked = revoke_rules.is_revoked(headers, self._revokes_of(store))
         is_in_chord = is_revoked and rules.may_be_in_chord(headers, restored_letters.body_of(content))
         # A held task has a negative score.
         is_future = kind == rules.SCHEDULED and self._scores_of(store).get(entry.field, 0) > time.time()
-        return rules.Saved(kind, (id_,), is_revoked=is_revoked, is_in_chord=is_in_chord, is_future=is_future, state=state)
+        return rules.Saved(kind, entry.ids, is_revoked=is_revoked, is_in_chord=is_in_chord, is_future=is_future, state=state)
 
     def _scores_of(self, store: Store) -> dict[int | bytes, float]:
         """Return the scores in a saved store's index. Its database must be selected."""

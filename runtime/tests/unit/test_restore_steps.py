@@ -114,6 +114,7 @@ def test_dead_letter_is_not_mistaken_for_another_with_its_id(app, restore):
         ({"is_lost": True}, "doubtful", "doubtful"),
         ({"is_lost": False}, "present", "present"),
         ({"is_lost": False, "only_dead_letters": True}, "present", "doubtful"),
+        ({"is_lost": False, "only_dead_letters": True, "purged": ["id"]}, "dead_letters", "dead_letters"),
     ],
 )
 def test_live_message_is_the_replay_of_a_dead_letter_only_in_an_intact_broker(app, restore, situation, if_waiting, if_failed):

@@ -150,8 +150,10 @@ def pair(live: Counter[Any], task: object) -> bool:
     return True
 
 
-def pair_with_replay(waiting: Counter[Any], failed: Counter[Any], task: object, situation: Situation) -> bool:
-    """Let a live message that may come from a replay stand for a missing dead letter. Return False if there is none."""
+def pair_with_replay(waiting: Counter[Any], failed: Counter[Any], task: object, ids: Collection[str], situation: Situation) -> bool:
+    """Let a live message that may come from a replay stand for a missing dead letter with these `Saved.ids`, or return False."""
+    if any(id_ in situation.purged for id_ in ids):
+        return False
     if situation.is_lost:
         # The dead letter and any replay were lost, so a live message is from another use of the ID.
         return False

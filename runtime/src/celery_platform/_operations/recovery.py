@@ -161,11 +161,12 @@ class Restore:
 
     def _decide_letter(self, letter: DeadLetter) -> str:
         id_ = task_id_of(letter.id)
+        ids = (id_, letter.key)
         is_stored = letter.key in self._letters
         if is_stored:
             rules.pair(self._failed, id_)
-        is_present = is_stored or rules.pair_with_replay(self._waiting, self._failed, id_, self._situation)
-        saved = rules.Saved(rules.DEAD_LETTERS, (id_, letter.key), is_present=is_present, state=self._state(id_))
+        is_present = is_stored or rules.pair_with_replay(self._waiting, self._failed, id_, ids, self._situation)
+        saved = rules.Saved(rules.DEAD_LETTERS, ids, is_present=is_present, state=self._state(id_))
         return rules.decide(saved, self._situation)
 
     def _decide_task(self, original: Original, kind: str) -> str:
