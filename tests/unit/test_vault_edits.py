@@ -39,3 +39,9 @@ def test_json_that_is_not_valid_yaml_is_edited():
     edited = rewritten(json.dumps({"vault_greeting": "\N{WAVING HAND SIGN}"}), {"vault_redis": "new"})
 
     assert json.loads(edited) == {"vault_greeting": "\N{WAVING HAND SIGN}", "vault_redis": "new"}
+
+
+def test_variable_that_overrides_a_merged_entry_is_edited():
+    text = "vault_defaults: &defaults {vault_redis: kept}\n<<: *defaults\n"
+
+    assert rewritten(f"{text}vault_redis: old\n", {"vault_redis": "new"}) == f"{text}vault_redis: new\n"

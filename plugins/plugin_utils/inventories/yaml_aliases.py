@@ -17,9 +17,10 @@ def shared_names(text: str) -> set[str]:
         return set()
     uses = Counter(child for node in _tree(root) for child in _children(node))
     shared = {part for node, count in uses.items() if count > 1 for part in _tree(node)}
-    # The entries of a `<<` key are variables too.
+    # The entries of a `<<` key are variables too, unless a later entry overrides them.
     Loader("").flatten_mapping(root)
-    return {str(key.value) for key, value in root.value if shared & _tree(value)}
+    variables = {str(key.value): value for key, value in root.value}
+    return {name for name, value in variables.items() if shared & _tree(value)}
 
 
 def _children(node: yaml.Node) -> list[yaml.Node]:
