@@ -145,27 +145,22 @@ class Merge:
                 if (found := self._target("TYPE", key)) not in ("none", kind):
                     raise RedisError(f"the key {key.decode(errors='replace')[:80]!r} is a {found}, not a {kind}. Rename or delete it")
         exact: Counter[bytes] = Counter()
-        waiting: Counter[Task] = Counter()
-        failed: Counter[Task] = Counter()
+        live: Counter[Task] = Counter()
         for entry in entries(self._target, stores(self._target)):
             exact[entry.exact] += 1
-            live = failed if entry.is_letter else waiting
             live[entry.task] += 1
         # Several messages can have one ID, so each live message stands for one saved message. Identical messages are paired first.
         paired = set()
         for entry in entries(self._source, saved if exact else []):
             if exact[entry.exact]:
                 exact[entry.exact] -= 1
-                live = failed if entry.is_letter else waiting
                 live[entry.task] -= 1
                 paired.add((entry.store, entry.field))
         for entry in entries(self._source, saved):
-            if (entry.store, entry.field) in paired:
-                is_present = True
-            elif entry.is_letter:
-                is_present = rules.pair_with_replay(waiting, failed, entry.task, entry.ids, self._situations[entry.task[0]])
-            else:
-                is_present = rules.pair(waiting, entry.task) or rules.pair(failed, entry.task)
+            is_present = (entry.store, entry.field) in paired
+            # Only its key identifies a dead letter. A live message with its ID may be another task.
+            if not is_present and not entry.is_letter:
+                is_present = rules.pair(live, entry.task)
             self._decide(entry, is_present)
 
     def _decide(self, entry: Entry, is_present: bool) -> None:

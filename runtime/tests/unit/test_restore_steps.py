@@ -109,21 +109,21 @@ def test_dead_letter_is_not_mistaken_for_another_with_its_id(app, restore):
 
 
 @pytest.mark.parametrize(
-    ("situation", "if_waiting", "if_failed"),
+    ("situation", "decision"),
     [
-        ({"is_lost": True}, "doubtful", "doubtful"),
-        ({"is_lost": False}, "present", "present"),
-        ({"is_lost": False, "only_dead_letters": True}, "present", "doubtful"),
-        ({"is_lost": False, "only_dead_letters": True, "purged": ["id"]}, "dead_letters", "dead_letters"),
+        ({"is_lost": True}, "doubtful"),
+        ({"is_lost": False}, "doubtful"),
+        ({"is_lost": False, "replayed": ["id"]}, "replayed"),
+        ({"is_lost": False, "only_dead_letters": True, "purged": ["id"]}, "dead_letters"),
     ],
 )
-def test_live_message_is_the_replay_of_a_dead_letter_only_in_an_intact_broker(app, restore, situation, if_waiting, if_failed):
+def test_live_message_with_its_id_does_not_stand_for_a_dead_letter(app, restore, situation, decision):
     _, templates = restore([task(argsrepr="saved", retries=1), task(argsrepr="live", retries=2)])
     saved, live = (replace(template, reason="failed") for template in templates)
     lines = [rules.line(rules.DEAD_LETTERS, document=DocumentStore(app).write(saved))]
 
-    assert restore(lines, present=["id"], **situation)[0] == {if_waiting: 1}
-    assert restore(lines, stored=[live], **situation)[0] == {if_failed: 1}
+    assert restore(lines, present=["id"], **situation)[0] == {decision: 1}
+    assert restore(lines, stored=[live], **situation)[0] == {decision: 1}
 
 
 def test_restored_tasks_keep_their_order_and_have_separate_keys(restore):

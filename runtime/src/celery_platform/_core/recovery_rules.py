@@ -150,19 +150,6 @@ def pair(live: Counter[Any], task: object) -> bool:
     return True
 
 
-def pair_with_replay(waiting: Counter[Any], failed: Counter[Any], task: object, ids: Collection[str], situation: Situation) -> bool:
-    """Let a live message that may come from a replay stand for a missing dead letter with these `Saved.ids`, or return False."""
-    if any(id_ in situation.purged for id_ in ids):
-        return False
-    if situation.is_lost:
-        # The dead letter and any replay were lost, so a live message is from another use of the ID.
-        return False
-    if pair(waiting, task):
-        return True
-    # A replay that fails again can get another key, because each retry of an encrypted task has another body.
-    return not situation.only_dead_letters and pair(failed, task)
-
-
 def may_be_in_chord(headers: Mapping[str, Any], body: bytes) -> bool:
     """Return whether a chord may wait for a task or for a later step of its chain. Unless the body is JSON, any group may be a chord."""
     try:

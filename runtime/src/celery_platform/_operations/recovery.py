@@ -97,8 +97,7 @@ class Restore:
         self._revokes = stored_revokes(app, settings) | dict.fromkeys(map(encode, situation.revoked), time.time())
         self._new_revokes: Revokes = {}
         #: The live tasks and dead letters by ID. Several messages can have one ID, so each stands for one saved message.
-        self._waiting = Counter(present)
-        self._failed: Counter[str] = Counter()
+        self._live = Counter(present)
         self._reads_results = True
         self._last_failed = time.time()
 
@@ -107,9 +106,9 @@ class Restore:
         with SpooledSet() as self._letters, SpooledSet() as self._seen:
             for letter in self._store.each():
                 self._letters.add(letter.key)
-                self._failed[task_id_of(letter.id)] += 1
+                self._live[task_id_of(letter.id)] += 1
             if not isinstance(self._store, RabbitStore):
-                self._waiting.update(_ids_in_redis(self._app, self._settings))
+                self._live.update(_ids_in_redis(self._app, self._settings))
             steps = self._steps(lines)
             if dry_run:
                 self.added.update(decision for decision, _ in steps)
@@ -161,12 +160,11 @@ class Restore:
 
     def _decide_letter(self, letter: DeadLetter) -> str:
         id_ = task_id_of(letter.id)
-        ids = (id_, letter.key)
+        # Only its key identifies a dead letter. A live message with its ID may be another task.
         is_stored = letter.key in self._letters
         if is_stored:
-            rules.pair(self._failed, id_)
-        is_present = is_stored or rules.pair_with_replay(self._waiting, self._failed, id_, ids, self._situation)
-        saved = rules.Saved(rules.DEAD_LETTERS, ids, is_present=is_present, state=self._state(id_))
+            rules.pair(self._live, id_)
+        saved = rules.Saved(rules.DEAD_LETTERS, (id_, letter.key), is_present=is_stored, state=self._state(id_))
         return rules.decide(saved, self._situation)
 
     def _decide_task(self, original: Original, kind: str) -> str:
@@ -174,7 +172,7 @@ class Restore:
         saved = rules.Saved(
             kind,
             (original.id,),
-            is_present=self._is_saved_twice(original) or rules.pair(self._waiting, original.id) or rules.pair(self._failed, original.id),
+            is_present=self._is_saved_twice(original) or rules.pair(self._live, original.id),
             is_revoked=has_revoke,
             is_in_chord=has_revoke and rules.may_be_in_chord(original.headers, original.body),
             is_future=rules.due_time(original.headers) > time.time(),
