@@ -92,7 +92,7 @@ def test_backup_of_rabbitmq_is_restored_without_running_a_task(
     if target == "redis":
         site.secret(broker_password="")
         site.set(broker_url=f"{redis_url}/0")
-    assert restore(site, lines, "--dry-run", replayed=[failure["id"]], only_dead_letters=True) == ({}, {"replayed": 1})
+    assert restore(site, lines, "--dry-run", replayed=[failure["id"]], only_dead_letters=True, is_lost=False) == ({}, {"replayed": 1})
     assert restore(site, lines, revoked=["cancelled"]) == ({"doubtful": 1, "scheduled": 1, "restored": 4}, {"revoked": 2})
 
     assert letters(site, "--reason=failed") == [failure | {"may_have_run": True}]

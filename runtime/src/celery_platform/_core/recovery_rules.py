@@ -96,7 +96,7 @@ def decide(saved: Saved, situation: Situation) -> str:
     # The task has become a dead letter since, by failing or through an earlier restore. If it is not yet due, that dead letter is more
     # likely from another use of its ID.
     if removal := _removal(saved, situation):
-        return RESTORED if is_still_scheduled else removal
+        return removal if _is_final(removal, situation) and not is_still_scheduled else RESTORED
     if saved.is_revoked or saved.state in FINAL_STATES or not saved.has_place:
         return RESTORED
     if saved.kind == SET_ASIDE:
@@ -126,7 +126,7 @@ def _decide_letter(saved: Saved, situation: Situation) -> str:
     removal = _removal(saved, situation)
     if removal == PURGED and situation.only_dead_letters:
         return DEAD_LETTERS
-    if removal:
+    if removal and _is_final(removal, situation):
         return removal
     if saved.state == "SUCCESS":
         return FINISHED
@@ -140,6 +140,11 @@ def _removal(saved: Saved, situation: Situation) -> str:
     if any(id_ in situation.purged for id_ in saved.ids):
         return PURGED
     return ""
+
+
+def _is_final(removal: str, situation: Situation) -> bool:
+    """Return whether a removal makes the saved message unnecessary. A replay may have been waiting, or have failed again, at a loss."""
+    return removal == PURGED or not situation.is_lost
 
 
 def pair(live: Counter[Any], task: object) -> bool:
