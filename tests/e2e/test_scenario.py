@@ -14,7 +14,7 @@ def test_molecule_tests_the_teams_deployment_without_its_vault(tmp_path):
     project = staging_repository.with_scenario(tmp_path)
     (example,) = re.findall(r"(?s)```python\n(.*?)```", (REPOSITORY / "docs/how-to/molecule.md").read_text())
     project.write({"molecule/default/tests/test_shop.py": example})
-    # Ansible creates an empty entry for localhost in any run with `debug` or `set_fact`, such as that of `celery-stack scenario`.
+    # Ansible creates an empty entry for localhost in any run with `debug` or `set_fact`, such as `celery-stack scenario`.
     shutil.rmtree(project.folder / ".facts")
 
     output = project.run("molecule", "test")

@@ -76,7 +76,7 @@ class _DatabaseChords(extensions.Wrapper):
         # The insert comes first, because MySQL's REPEATABLE READ locks a range for a missing row, so that senders would deadlock.
         with suppress(IntegrityError), transaction.atomic(using=rows.db):
             return super().apply_chord(header_result_args, sized, **kwargs)
-        # A repeated run of the task before a chord sends the chord again, possibly at the same moment. Only a failed chord starts anew.
+        # A repeated run of the task before a chord sends the chord again, possibly at the same moment. Only a failed chord restarts.
         with suppress(IntegrityError), transaction.atomic(using=rows.db):
             # After a read, SQLite would refuse the transaction's writes at once while another process is writing.
             has_failed = rows.filter(group_id=group_id + FAILED).update(count=_hour())
