@@ -68,9 +68,14 @@ def first() -> Node:
     return machine("app1")
 
 
+def services(node: Node, selection: str) -> set[str]:
+    """Return the names of the units, without those of `celery-exec`, which the host's checks can start at any time."""
+    listed = node.host.check_output("systemctl list-units %s --plain --no-legend 'celery-*' | cut -d. -f1", selection)
+    return {unit for unit in listed.split() if "-exec@" not in unit}
+
+
 def test_both_run_on_the_same_machine_as_users_of_their_own(node: Node) -> None:
-    listed = node.host.check_output("systemctl list-units --state=running --plain --no-legend 'celery-*' | cut -d. -f1")
-    users = {unit: node.show(unit, "User")["User"] for unit in listed.split()}
+    users = {unit: node.show(unit, "User")["User"] for unit in services(node, "--state=running")}
 
     name = node.variables["inventory_hostname"]
     assert users == {unit: f"celery-{unit.split('-')[1]}" for unit in UNITS[name]}
@@ -248,8 +253,7 @@ def test_an_application_that_is_taken_out_goes_and_the_other_stays(first: Node, 
 
     without.converge("-e", json.dumps({"site_abandon_data": ["library"]}))
 
-    listed = first.host.check_output("systemctl list-units --all --plain --no-legend 'celery-*' | cut -d. -f1").split()
-    assert set(listed) == {unit for unit in UNITS["app1"] if "orders" in unit} | {"celery-platform-drain-copy"}
+    assert services(first, "--all") == {unit for unit in UNITS["app1"] if "orders" in unit} | {"celery-platform-drain-copy"}
     assert first.show("celery-orders-worker@default", "MainPID") == before
     for gone in ("/etc/celery/library", "/opt/celery/library/current", "/etc/celery-producer/library"):
         assert not first.host.file(gone).exists, gone
