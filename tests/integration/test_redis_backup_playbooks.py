@@ -29,7 +29,7 @@ class Site:
         self.folder, self.key, self.backups = folder, folder / "key", folder / "backups"
         self.redis = redis.Redis(port=port, password="secret")
         self.record = folder / "etc/celery/celery-platform-redis-backup.prom"
-        for name in ("etc/celery", "tmp", "inventory"):
+        for name in ("etc/celery", "etc/tmp", "inventory"):
             (folder / name).mkdir(parents=True)
         (folder / "work").mkdir()
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", self.key], check=True)
@@ -57,7 +57,8 @@ class Site:
         command += ["-e", json.dumps(self.variables | variables)]
         environment = {name: value for name, value in os.environ.items() if not name.startswith("ANSIBLE_")}
         environment |= {"ANSIBLE_STDOUT_CALLBACK": "progress", "ANSIBLE_LOG_PATH": str(self.folder / "log"), "TERM": "dumb"}
-        environment["TMPDIR"] = str(self.folder / "tmp")
+        # A short path in the private /etc, because Ansible's socket fails on Python 3.15.1 if TMPDIR has 76 to 79 characters.
+        environment["TMPDIR"] = "/etc/tmp"
         session = ["setsid", "--ctty", "--wait"] if stdin != subprocess.DEVNULL else []
         return subprocess.Popen([*session, *command], cwd=REPOSITORY, env=environment, stdin=stdin, stdout=stdout, stderr=stdout, text=True)
 
@@ -66,7 +67,7 @@ class Site:
             output = "".join(process.communicate())
         print(output)
         assert bool(process.returncode) == fails
-        assert not [*self.folder.glob("data-*"), *self.folder.glob("tmp/celery-platform-restore.*")]
+        assert not [*self.folder.glob("data-*"), *self.folder.glob("etc/tmp/celery-platform-restore.*")]
         return " ".join(output.split())
 
     def send(self, task):
