@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import base64
 import hashlib
+import os
+import re
 import subprocess
 import threading
 from collections.abc import Iterator, Mapping
@@ -49,8 +51,15 @@ class PrivateServer(ThreadingHTTPServer):
         for file in Path("/proc").glob("[0-9]*/cmdline"):
             with suppress(OSError):
                 arguments = file.read_bytes().replace(b"\0", b" ").decode(errors="replace")
-                if any(secret in arguments or quote(secret) in arguments for secret in secrets):
+                shows_secret = any(secret in arguments or quote(secret) in arguments for secret in secrets)
+                if shows_secret and not _belongs_to_parallel_test(file.parent):
                     self.shown.add(arguments)
+
+
+def _belongs_to_parallel_test(process: Path) -> bool:
+    """Return whether another pytest worker has started a process. Its test may pass the same password as an argument."""
+    worker = re.search(rb"PYTEST_XDIST_WORKER=(\w+)", (process / "environ").read_bytes())
+    return worker is not None and worker[1].decode() != os.environ.get("PYTEST_XDIST_WORKER")
 
 
 class Handler(BaseHTTPRequestHandler):
