@@ -14,7 +14,7 @@ import pytest
 
 from support.liveness import wait_for_signs
 from support.managers import Manager
-from support.sites import Site, free_port, wait_for
+from support.sites import Site, cli, free_port, wait_for
 from support.targets import only_in_test_all
 
 SHOP = """
@@ -97,6 +97,23 @@ def test_a_worker_that_stops_has_the_time_that_its_tasks_were_given(systemd_site
     with site.worker("--time-limit=5000", "--without-mingle"):
         pass
     assert manager.last("EXTEND_TIMEOUT_USEC=5030000000")
+
+
+@pytest.mark.parametrize(("options", "call", "limit"), [("time_limit=7000", {}, 7000), ("", {"time_limit": 8000}, 8000)])
+def test_stop_allows_for_the_time_limit_of_a_task(systemd_site, options, call, limit):
+    site, manager = systemd_site
+    site.write(SHOP.replace('name="hold"', f'name="hold", {options}'))
+    with site.worker("--queues=default", "--without-mingle") as worker:
+        site.producer().send_task("hold", **call)
+        wait_for("the task's start", (site.folder / "started").exists)
+        (node,) = site.producer().control.inspect(timeout=20, limit=1).ping()
+        described = cli(site, "describe", "workers", node).stdout
+        worker.terminate()
+        wait_for("the stop", lambda: manager.last("EXTEND_TIMEOUT_USEC="))
+        (site.folder / "gate").touch()
+        worker.wait(30)
+    assert manager.last(f"EXTEND_TIMEOUT_USEC={limit + 30}000000")
+    assert f'"time_limit": {limit}' in described
 
 
 @only_in_test_all

@@ -7,11 +7,14 @@ from functools import partial
 from typing import Any
 
 from celery import Celery, Task, bootsteps, signals
-from celery.worker import WorkController
+from celery.worker import WorkController, state
 
 from celery_platform._compat import early_binding, extensions
 from celery_platform._execution import soft_limits
 from celery_platform.settings import Settings
+
+#: The key of `Limits.longest` in a worker's reply to `inspect stats`.
+STATS_KEY = "longest_time_limit"
 
 
 def install(app: Celery, settings: Settings) -> None:
@@ -76,8 +79,14 @@ class Limits:
         # Celery starts the hard limit's timer only when the soft limit has passed (on_timeout_set in celery/concurrency/asynpool.py).
         return None if soft and hard and (soft > hard or (soft == hard and not task_soft)) else soft, hard
 
+    def longest(self) -> float:
+        """Return the highest hard limit of the worker, the application's tasks and the running calls, or 0 if none has a limit."""
+        declared = [self.resolve(name, task.soft_time_limit, task.time_limit) for name, task in list(self.app.tasks.items())]
+        running = [self.resolve(request.type, request.time_limits[1], request.time_limits[0]) for request in list(state.active_requests)]
+        return max(hard or 0 for _, hard in [self.resolve(None, None, None), *declared, *running])
 
-class HardLimits(bootsteps.Step):
+
+class HardLimits(bootsteps.StartStopStep):
     """Gives the pool the limits that `Limits` chooses for each task."""
 
     requires = ("celery.worker.components:Pool",)
@@ -89,6 +98,10 @@ class HardLimits(bootsteps.Step):
     def create(self, worker: WorkController) -> None:
         """Pass the worker's limits to its pool."""
         worker.pool.limits = worker.limits
+
+    def info(self, worker: WorkController) -> dict[str, float]:
+        """Tell a deploy how long the worker may need to stop."""
+        return {STATS_KEY: worker.limits.longest()}
 
 
 class _LimitedPool(extensions.Wrapper):

@@ -30,6 +30,7 @@ from celery_platform.settings import Settings
 if TYPE_CHECKING:
     from celery.beat import Service
     from celery.concurrency.base import BasePool
+    from celery.worker import WorkController
     from celery.worker.consumer import Consumer
     from kombu.asynchronous.timer import Entry
 
@@ -191,13 +192,14 @@ def install(app: Celery, settings: Settings) -> None:
     """Report the services of an application to systemd."""
     app.steps["consumer"].add(Watchdog)
     signals.worker_ready.connect(_report_ready, weak=False)
-    limits = [settings._longest_run]
+    workers: list[WorkController] = []
 
     def report_stopping(**_: object) -> None:
-        # The unit's stop timeout may be based on a shorter limit than the application's, or than this process started with.
+        # The unit's stop timeout may be based on a shorter limit than a task's, or than this process started with.
+        limits = [settings._longest_run, *(worker.limits.longest() for worker in workers)]
         microseconds = round((max(limits) + STOP_MARGIN) * 1_000_000)
         notify(f"STOPPING=1\nEXTEND_TIMEOUT_USEC={microseconds}\nSTATUS=Finishing the running tasks")
 
-    signals.worker_init.connect(lambda sender, **_: limits.append(sender.time_limit or 0), weak=False)
+    signals.worker_init.connect(lambda sender, **_: workers.append(sender), weak=False)
     signals.worker_shutting_down.connect(report_stopping, weak=False)
     signals.beat_init.connect(_watch_beat, weak=False)

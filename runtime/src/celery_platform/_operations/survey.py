@@ -13,8 +13,9 @@ from celery import Celery
 
 from celery_platform._brokers.rabbitmq import held
 from celery_platform._compat.queue_counts import verified_counts
+from celery_platform._execution import time_limits
 
-#: Seconds to wait for a connection to each node of the broker, and for the list of running tasks.
+#: Seconds to wait for a connection to each node of the broker, and for each reply of the workers.
 CONNECT_TIMEOUT, INSPECT_TIMEOUT = 10, 2
 
 
@@ -39,12 +40,14 @@ def message_counts(app: Celery, queues: Sequence[str]) -> dict[str, int]:
     return counts
 
 
-def broker_state(app: Celery, nodes: Sequence[str]) -> dict[str, Any]:
+def broker_state(app: Celery, nodes: Sequence[str], time_limit: float) -> dict[str, Any]:
     """Return the `broker_error` ('' if it responds), and the `tasks` that these workers are running, if they reply.
+
+    The result's `time_limit` is the given number of seconds, or the workers' longest limit if that is higher.
 
     A frozen or blocking broker accepts the connection and never replies, so daemon threads may still be waiting for it afterwards.
     """
-    state: dict[str, Any] = {"broker_error": "it does not respond"}
+    state: dict[str, Any] = {"broker_error": "it does not respond", "time_limit": time_limit}
     connection = app.connection_for_read()
     attempts = max(len(connection.alt), 1)
 
@@ -61,7 +64,13 @@ def broker_state(app: Celery, nodes: Sequence[str]) -> dict[str, Any]:
             replies = app.control.inspect(destination=list(nodes)).active() if nodes and not state["broker_error"] else {}
             state["tasks"] = {node: [f"{task['name']}[{task['id']}]" for task in tasks] for node, tasks in replies.items()}
 
-    for step, seconds in (connect, CONNECT_TIMEOUT * attempts), (inspect, INSPECT_TIMEOUT):
+    def ask_for_limits() -> None:
+        # A worker that does not reply extends its own stop timeout, until systemd is reloaded.
+        with suppress(Exception):
+            replies = app.control.inspect(destination=list(nodes)).stats() if nodes and not state["broker_error"] else {}
+            state["time_limit"] = max([time_limit, *(stats.get(time_limits.STATS_KEY, 0) for stats in replies.values())])
+
+    for step, seconds in (connect, CONNECT_TIMEOUT * attempts), (inspect, INSPECT_TIMEOUT), (ask_for_limits, INSPECT_TIMEOUT):
         thread = threading.Thread(target=step, daemon=True)
         thread.start()
         thread.join(seconds)
