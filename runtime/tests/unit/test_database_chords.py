@@ -190,6 +190,16 @@ def test_task_that_ignores_its_result_can_report_its_success():
 
 
 @with_django
+def test_replay_that_ignores_its_result_leaves_a_letter_for_the_body():
+    chord = Chord("ab")
+    chord.finish("a", KeyError())
+    chord.finish("b")
+    request = Context(id="a", group="header", chord=chord.body, delivery_info={"replayed": True})
+    chord.backend.mark_as_done("a", "ignored", request, False)
+    assert (chord.events, chord.rows.count()) == (["errback", "letter"], 0)
+
+
+@with_django
 def test_earlier_success_does_not_stand_for_an_unstored_failure():
     chord = Chord("a")
     chord.backend.store_result("a", "earlier", "SUCCESS")
