@@ -9,6 +9,7 @@ import amqp
 import pytest
 
 from celery_platform._core.outcomes import EXPECTED
+from celery_platform._core.text import PURGED_LINE
 from celery_platform._dead_letters import parts, rabbitmq_compaction
 from celery_platform._dead_letters.rabbitmq_store import RabbitStore
 from support.outages import alarm
@@ -104,7 +105,9 @@ def copy_and_die(*arguments):
 rabbitmq_compaction._copy = copy_and_die
 main({list(PURGE)})
 """
-    assert shop.run("python", "-c", source, check=False).returncode == -9
+    killed = shop.run("python", "-c", source, check=False)
+    assert killed.returncode == -9
+    assert PURGED_LINE in killed.stderr
     assert [kept.id for kept in store.list()] == ["old"]
     assert len(messages(store, store.transit)) == 1
 
