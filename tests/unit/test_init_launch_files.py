@@ -80,7 +80,7 @@ def test_combined_and_outranked_files_are_named(tmp_path):
 
 
 def test_compose_file_for_production_extends_the_base_file(tmp_path):
-    overlay = f"services:\n  worker:\n    deploy: {{replicas: 3}}\n    environment: {{{SETTINGS}: shop.live}}"
+    overlay = f"services:\n  worker:\n    scale: null\n    deploy: {{replicas: 3}}\n    environment: {{{SETTINGS}: shop.live}}"
 
     (worker,) = read(tmp_path, {"docker-compose.yml": compose("-c 8"), "docker-compose.prod.yml": overlay}).workers
 

@@ -35,6 +35,10 @@ def test_shared_mapping_with_a_key_of_the_same_name_does_not_block_an_edit(prese
     assert rewritten(text + present, {"vault_redis": "new"}) == f"{text}vault_redis: new\n"
 
 
+def test_value_of_an_explicit_key_is_replaced():
+    assert rewritten("? vault_redis\n: old\n", {"vault_redis": "new", "vault_cache": "c"}) == "vault_redis: new\nvault_cache: c\n"
+
+
 def test_json_that_is_not_valid_yaml_is_edited():
     edited = rewritten(json.dumps({"vault_greeting": "\N{WAVING HAND SIGN}"}), {"vault_redis": "new"})
 

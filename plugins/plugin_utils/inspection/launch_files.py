@@ -231,7 +231,8 @@ def _service(name: str, service: Mapping[str, Any], replicas: object) -> Service
         words = [f"{item.get('name')}={item.get('value', '')}" if isinstance(item, Mapping) else str(item) for item in variables]
     build = service.get("build") or ""
     context = build.get("context", "") if isinstance(build, Mapping) else build
-    copies = service.get("scale", _mapping(service.get("deploy")).get("replicas", replicas))
+    counts = (service.get("scale"), _mapping(service.get("deploy")).get("replicas"))
+    copies = next((count for count in counts if count is not None), replicas)
     has_image = not {"image", "build", "extends"}.isdisjoint(service)
     profiles = list(map(str, service["profiles"])) if isinstance(service.get("profiles"), list) else []
     return Service(name, [command], _assignments(words), str(context), _copies(copies), has_image, profiles)

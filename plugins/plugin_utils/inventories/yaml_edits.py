@@ -20,6 +20,8 @@ from .yaml_values import TEMPLATE, Encrypted, Loader, dump, inline, is_json, to_
 _Splice = tuple[int, int, str]
 _REST_OF_LINE = re.compile(r"[ \t]*,?[ \t]*(#.*)?\n")
 _COMMA = re.compile(r"(?:\s|#.*\n)*(,[ \t]*)")
+#: A variable in the form `? name`, whose colon is on the next line.
+_EXPLICIT_KEY = re.compile(r"(?m)^[?] (\w+)\n:")
 _COLON = re.compile(r"[ \t]*:(?:[ \t]+[&!]\S+)*")
 
 
@@ -231,6 +233,7 @@ def rewritten(text: str, old: dict[str, Any], new: dict[str, Any]) -> str:
     if is_json(text):
         indent = re.search(r"\n([ \t]+)", text)
         return json.dumps(to_json(new), indent=indent[1] if indent else None, ensure_ascii=False) + "\n"
+    text = _EXPLICIT_KEY.sub(r"\1:", text)
     try:
         return _applied(_applied(_terminated(text), _Editor.updates, old, new), _Editor.removals, old, new)
     except yaml.YAMLError:
