@@ -178,6 +178,11 @@ def _outcome_lines(results: Sequence[Facts], check: bool) -> Iterator[str]:
 def _redis_lines(loaded: Facts) -> Iterator[str]:
     if overdue := loaded.get("overdue"):
         yield f"{len(overdue)} RedBeat entries were due since the backup, and wait for their next time: {', '.join(overdue[:MOST_SHOWN])}."
+    if stalled := loaded.get("stalled"):
+        yield (
+            f"WARNING: {len(stalled)} chords will not run their bodies, because their last tasks ended after the loss. "
+            f"Their header tasks have run, so send only the bodies. One header task of each: {', '.join(stalled)}."
+        )
     if (unknown := loaded.get("unknown")) and unknown["count"]:
         examples = ", ".join(unknown["examples"])
         yield (

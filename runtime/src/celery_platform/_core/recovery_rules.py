@@ -128,7 +128,8 @@ def _decide_letter(saved: Saved, situation: Situation) -> str:
         return DEAD_LETTERS
     if removal and _is_final(removal, situation):
         return removal
-    if saved.state == "SUCCESS":
+    # A loss removes a letter without a replay. A success may then be that of another task with the same ID.
+    if saved.state == "SUCCESS" and (removal or not situation.is_lost):
         return FINISHED
     # No history is certain to have every replay: it lacks those of `celery-exec`, and is lost with its host.
     return DOUBTFUL
