@@ -9,7 +9,6 @@ import amqp
 import pytest
 
 from celery_platform._core.outcomes import EXPECTED
-from celery_platform._core.text import PURGED_LINE
 from celery_platform._dead_letters import parts, rabbitmq_compaction
 from celery_platform._dead_letters.rabbitmq_store import RabbitStore
 from support.outages import alarm
@@ -105,9 +104,7 @@ def copy_and_die(*arguments):
 rabbitmq_compaction._copy = copy_and_die
 main({list(PURGE)})
 """
-    killed = shop.run("python", "-c", source, check=False)
-    assert killed.returncode == -9
-    assert PURGED_LINE in killed.stderr
+    assert shop.run("python", "-c", source, check=False).returncode == -9
     assert [kept.id for kept in store.list()] == ["old"]
     assert len(messages(store, store.transit)) == 1
 

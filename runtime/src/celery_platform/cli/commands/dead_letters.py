@@ -248,11 +248,10 @@ def _removing(ids: tuple[str, ...], yes: bool, line: str) -> Iterator[tuple[Stor
     with open_deployment() as (_, store):
         with one_reading(store, ids or None) if yes else nullcontext():
             yield store, removal
-        # The IDs come first, because freeing the space takes long, and may be interrupted.
-        if removal.count and not sys.stderr.isatty():
-            click.echo(line + json.dumps(_removed_ids(store, removal)), err=True)
         if notice := free_space(store):
             click.echo(printable(notice), err=True)
+        if removal.count and not sys.stderr.isatty():
+            click.echo(line + json.dumps(_removed_ids(store, removal)), err=True)
 
 
 def _removed_ids(store: Store, removal: _Removal) -> list[str]:
