@@ -36,6 +36,13 @@ def test_serial_workers(options, application, expected):
     assert is_serial(worker(options=options), application) is expected
 
 
+@pytest.mark.parametrize(("name", "unit", "seconds"), [("batch", "1min", 7030), ("mail", "1min", 930), ("batch", "3h", 10800)])
+def test_stop_timeout_covers_the_running_tasks_of_that_worker(name, unit, seconds):
+    facts = Facts(time_limit=900, running_limits={"celery@batch.host": 7000})
+
+    assert facts.stop_seconds(worker(options=f"--hostname=celery@{name}.host", TimeoutStopUSec=unit)) == seconds
+
+
 @pytest.mark.parametrize(
     ("properties", "fault"),
     [

@@ -45,6 +45,12 @@ class Facts:
     time_limit: float = 0
     broker_error: str = ""
     tasks: dict[str, list[str]] = field(default_factory=dict)
+    running_limits: dict[str, float] = field(default_factory=dict)
+
+    def stop_seconds(self, service: Service) -> float:
+        """Return how long a worker may need to finish its tasks."""
+        limit = max(self.time_limit, self.running_limits.get(service.option("hostname"), 0))
+        return max(service.seconds("TimeoutStopUSec"), limit + STOP_MARGIN)
 
 
 def is_serial(service: Service, facts: Facts) -> bool:
@@ -91,8 +97,7 @@ class Services:
         self._before, self._since = self.read(), time.time()
         for unit, service in self._before.items():
             if service.is_worker and not service.is_down and (changes or service.is_stopping):
-                seconds = max(service.seconds("TimeoutStopUSec"), self.earlier.time_limit + STOP_MARGIN)
-                overlap_units.prepare_stop(self._systemd, unit, seconds)
+                overlap_units.prepare_stop(self._systemd, unit, self.earlier.stop_seconds(service))
             if service.is_active and ask:
                 tasks = self.earlier.tasks.get(service.option("hostname"), [])
                 self.record.tasks[service["InvocationID"]] = [service_text(task) for task in tasks[:LISTED_TASKS]]
@@ -284,7 +289,7 @@ class Services:
         if lacking and self._module.params["overlap"]:
             facts = self.query()
             new = {
-                unit: overlap_units.write_copy(self._systemd, unit, max(one.seconds("TimeoutStopUSec"), facts.time_limit + STOP_MARGIN))
+                unit: overlap_units.write_copy(self._systemd, unit, facts.stop_seconds(one))
                 for unit, one in read_services(self._systemd, lacking).items()
                 if one.is_stopping and not is_serial(one, facts)
             }

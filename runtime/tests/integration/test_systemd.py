@@ -100,7 +100,7 @@ def test_a_worker_that_stops_has_the_time_that_its_tasks_were_given(systemd_site
 
 
 @pytest.mark.parametrize(("options", "call", "limit"), [("time_limit=7000", {}, 7000), ("", {"time_limit": 8000}, 8000)])
-def test_stop_allows_for_the_time_limit_of_a_task(systemd_site, options, call, limit):
+def test_stop_allows_for_the_time_limit_of_a_running_task(systemd_site, options, call, limit):
     site, manager = systemd_site
     site.write(SHOP.replace('name="hold"', f'name="hold", {options}'))
     with site.worker("--queues=default", "--without-mingle") as worker:
@@ -113,7 +113,7 @@ def test_stop_allows_for_the_time_limit_of_a_task(systemd_site, options, call, l
         (site.folder / "gate").touch()
         worker.wait(30)
     assert manager.last(f"EXTEND_TIMEOUT_USEC={limit + 30}000000")
-    assert f'"time_limit": {limit}' in described
+    assert f'"running_limits": {{"{node}": {limit}}}' in described
 
 
 @only_in_test_all

@@ -1,7 +1,12 @@
 """The choice of time limits for a task."""
 
+import math
+import sys
+from types import SimpleNamespace
+
 import pytest
 from celery import Celery
+from celery.worker import state
 
 from celery_platform._bootstrap import configuration
 from celery_platform._execution.time_limits import Limits
@@ -46,3 +51,24 @@ def test_strongest_limit_wins(environment, inventory, application, worker, task,
     configuration.apply(app, load_settings())
 
     assert Limits(app, settings, *worker).resolve(work.name, work.soft_time_limit, work.time_limit) == expected
+
+
+@pytest.mark.parametrize(
+    ("task", "call", "expected"),
+    [
+        ({}, (None, None), 900),
+        ({"time_limit": 7000}, (None, None), 7000),
+        ({"time_limit": 7000}, (50, None), 50),
+        ({"soft_time_limit": 3600}, (None, None), 5400),
+        ({}, (None, 3600), 5400),
+        *(({"time_limit": unusable}, (None, None), 0) for unusable in ("7000", math.inf, sys.maxsize)),
+    ],
+)
+def test_longest_limit_is_that_of_a_running_task(environment, monkeypatch, task, call, expected):
+    environment()
+    app = Celery("shop", set_as_current=False)
+    work = app.task(name="work", shared=False, **task)(nothing)
+    app.task(name="idle", shared=False, time_limit=86400)(nothing)
+    monkeypatch.setattr(state, "active_requests", [SimpleNamespace(type="work", task=work, time_limits=call)])
+
+    assert Limits(app, load_settings(), None, None).longest_running() == expected

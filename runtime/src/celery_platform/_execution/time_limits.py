@@ -10,11 +10,14 @@ from celery import Celery, Task, bootsteps, signals
 from celery.worker import WorkController, state
 
 from celery_platform._compat import early_binding, extensions
+from celery_platform._core.messages import is_number
 from celery_platform._execution import soft_limits
 from celery_platform.settings import Settings
 
-#: The key of `Limits.longest` in a worker's reply to `inspect stats`.
-STATS_KEY = "longest_time_limit"
+#: The key of `Limits.longest_running` in a worker's reply to `inspect stats`.
+STATS_KEY = "running_time_limit"
+#: Seconds beyond which a limit stands for "no limit", as `sys.maxsize` does. A stop does not wait for such a limit.
+MAX_LIMIT = 365 * 24 * 3600
 
 
 def install(app: Celery, settings: Settings) -> None:
@@ -79,11 +82,13 @@ class Limits:
         # Celery starts the hard limit's timer only when the soft limit has passed (on_timeout_set in celery/concurrency/asynpool.py).
         return None if soft and hard and (soft > hard or (soft == hard and not task_soft)) else soft, hard
 
-    def longest(self) -> float:
-        """Return the highest hard limit of the worker, the application's tasks and the running calls, or 0 if none has a limit."""
-        declared = [self.resolve(name, task.soft_time_limit, task.time_limit) for name, task in list(self.app.tasks.items())]
-        running = [self.resolve(request.type, request.time_limits[1], request.time_limits[0]) for request in list(state.active_requests)]
-        return max(hard or 0 for _, hard in [self.resolve(None, None, None), *declared, *running])
+    def longest_running(self) -> float:
+        """Return the highest hard limit of the running tasks, or 0 if none has a limit."""
+        limits: list[Any] = []
+        for request in list(state.active_requests):
+            hard, soft = request.time_limits
+            limits.append(self.resolve(request.type, soft or request.task.soft_time_limit, hard or request.task.time_limit)[1])
+        return max((limit for limit in limits if is_number(limit, most=MAX_LIMIT)), default=0)
 
 
 class HardLimits(bootsteps.StartStopStep):
@@ -101,7 +106,7 @@ class HardLimits(bootsteps.StartStopStep):
 
     def info(self, worker: WorkController) -> dict[str, float]:
         """Tell a deploy how long the worker may need to stop."""
-        return {STATS_KEY: worker.limits.longest()}
+        return {STATS_KEY: worker.limits.longest_running()}
 
 
 class _LimitedPool(extensions.Wrapper):

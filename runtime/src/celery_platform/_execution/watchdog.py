@@ -195,8 +195,10 @@ def install(app: Celery, settings: Settings) -> None:
     workers: list[WorkController] = []
 
     def report_stopping(**_: object) -> None:
-        # The unit's stop timeout may be based on a shorter limit than a task's, or than this process started with.
-        limits = [settings._longest_run, *(worker.limits.longest() for worker in workers)]
+        # The unit's stop timeout may be based on a shorter limit than a running task's, or than this process started with.
+        limits = [settings._longest_run]
+        for worker in workers:
+            limits += [worker.time_limit or 0, worker.limits.longest_running()]
         microseconds = round((max(limits) + STOP_MARGIN) * 1_000_000)
         notify(f"STOPPING=1\nEXTEND_TIMEOUT_USEC={microseconds}\nSTATUS=Finishing the running tasks")
 

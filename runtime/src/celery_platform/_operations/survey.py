@@ -40,14 +40,14 @@ def message_counts(app: Celery, queues: Sequence[str]) -> dict[str, int]:
     return counts
 
 
-def broker_state(app: Celery, nodes: Sequence[str], time_limit: float) -> dict[str, Any]:
+def broker_state(app: Celery, nodes: Sequence[str]) -> dict[str, Any]:
     """Return the `broker_error` ('' if it responds), and the `tasks` that these workers are running, if they reply.
 
-    The result's `time_limit` is the given number of seconds, or the workers' longest limit if that is higher.
+    `running_limits` has the longest time limit in seconds of each busy worker's tasks.
 
     A frozen or blocking broker accepts the connection and never replies, so daemon threads may still be waiting for it afterwards.
     """
-    state: dict[str, Any] = {"broker_error": "it does not respond", "time_limit": time_limit}
+    state: dict[str, Any] = {"broker_error": "it does not respond"}
     connection = app.connection_for_read()
     attempts = max(len(connection.alt), 1)
 
@@ -65,10 +65,11 @@ def broker_state(app: Celery, nodes: Sequence[str], time_limit: float) -> dict[s
             state["tasks"] = {node: [f"{task['name']}[{task['id']}]" for task in tasks] for node, tasks in replies.items()}
 
     def ask_for_limits() -> None:
-        # A worker that does not reply extends its own stop timeout, until systemd is reloaded.
+        # A worker that does not reply still extends its own stop timeout, until systemd is reloaded.
         with suppress(Exception):
-            replies = app.control.inspect(destination=list(nodes)).stats() if nodes and not state["broker_error"] else {}
-            state["time_limit"] = max([time_limit, *(stats.get(time_limits.STATS_KEY, 0) for stats in replies.values())])
+            if busy := [node for node, tasks in state.get("tasks", {}).items() if tasks]:
+                replies = app.control.inspect(destination=busy).stats()
+                state["running_limits"] = {node: stats.get(time_limits.STATS_KEY, 0) for node, stats in replies.items()}
 
     for step, seconds in (connect, CONNECT_TIMEOUT * attempts), (inspect, INSPECT_TIMEOUT), (ask_for_limits, INSPECT_TIMEOUT):
         thread = threading.Thread(target=step, daemon=True)

@@ -81,7 +81,7 @@ def workers(nodes: tuple[str, ...]) -> None:
     from celery_platform.worker import app
 
     concurrency = int(app.conf.worker_concurrency or DEFAULT_CONCURRENCY)
-    defaults = {"concurrency": concurrency, "pool": str(app.conf.worker_pool)}
-    print_answer(defaults | survey.broker_state(app, nodes, settings_of(app).time_limit))
+    defaults = {"concurrency": concurrency, "pool": str(app.conf.worker_pool), "time_limit": settings_of(app).time_limit}
+    print_answer(defaults | survey.broker_state(app, nodes))
     # Closing the connections would block if the broker is frozen. click.echo has flushed the answer.
     os._exit(0)
