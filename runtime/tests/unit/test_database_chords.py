@@ -194,7 +194,7 @@ def test_replay_that_ignores_its_result_leaves_a_letter_for_the_body():
     chord = Chord("ab")
     chord.finish("a", KeyError())
     chord.finish("b")
-    request = Context(id="a", group="header", chord=chord.body, delivery_info={"replayed": True})
+    request = Context(id="a", group="header", chord=chord.body)
     chord.backend.mark_as_done("a", "ignored", request, False)
     assert (chord.events, chord.rows.count()) == (["errback", "letter"], 0)
 
