@@ -79,6 +79,16 @@ def test_combined_and_outranked_files_are_named(tmp_path):
     assert "a.service, b.service were combined" in found.remarks[1]
 
 
+@pytest.mark.parametrize(("count", "copies"), [("scale: ${N:-2}", [1]), ("scale: !reset null", [1]), ("scale: 0", []), ("tty: true", [])])
+def test_production_can_enable_a_worker_that_the_base_file_turns_off(tmp_path, count, copies):
+    files = {
+        "compose.yml": "services:\n  worker:\n    image: shop\n    command: celery -A shop worker\n    scale: 0\n",
+        "compose.prod.yml": f"services:\n  worker:\n    {count}\n",
+    }
+
+    assert [worker.copies for worker in read(tmp_path, files).workers] == copies
+
+
 def test_compose_file_for_production_extends_the_base_file(tmp_path):
     overlay = f"services:\n  worker:\n    scale: null\n    deploy: {{replicas: 3}}\n    environment: {{{SETTINGS}: shop.live}}"
 

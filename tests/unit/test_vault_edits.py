@@ -35,8 +35,9 @@ def test_shared_mapping_with_a_key_of_the_same_name_does_not_block_an_edit(prese
     assert rewritten(text + present, {"vault_redis": "new"}) == f"{text}vault_redis: new\n"
 
 
-def test_value_of_an_explicit_key_is_replaced():
-    assert rewritten("? vault_redis\n: old\n", {"vault_redis": "new", "vault_cache": "c"}) == "vault_redis: new\nvault_cache: c\n"
+@pytest.mark.parametrize("text", ["? vault_redis\n: old\n", "? vault_keys\n: - a\n", "? vault_keys\n: - a\nvault_redis: old\n"])
+def test_variable_is_added_after_an_explicit_key(text):
+    assert rewritten(text, {"vault_cache": "new"}) == f"{text}vault_cache: new\n"
 
 
 def test_json_that_is_not_valid_yaml_is_edited():

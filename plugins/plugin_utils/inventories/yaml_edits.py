@@ -20,8 +20,6 @@ from .yaml_values import TEMPLATE, Encrypted, Loader, dump, inline, is_json, to_
 _Splice = tuple[int, int, str]
 _REST_OF_LINE = re.compile(r"[ \t]*,?[ \t]*(#.*)?\n")
 _COMMA = re.compile(r"(?:\s|#.*\n)*(,[ \t]*)")
-#: A variable in the form `? name`, whose colon is on the next line.
-_EXPLICIT_KEY = re.compile(r"(?m)^[?] (\w+)\n:")
 _COLON = re.compile(r"[ \t]*:(?:[ \t]+[&!]\S+)*")
 
 
@@ -157,7 +155,8 @@ class _Editor:
         key, last = node.children[-2:]
         if not node.is_flow:
             position = self._document_end if node is self._root else self._text.index("\n", last.end) + 1
-            yield position, position, self._lines(added, key.column)
+            indicator = "? " if self._text.endswith("? ", 0, key.start) else ""
+            yield position, position, self._lines(added, key.column - len(indicator))
             return
         entries = [f"{inline(name)}: {inline(value)}" for name, value in added.items()]
         if line := self._own_lines(key, last):
@@ -233,7 +232,6 @@ def rewritten(text: str, old: dict[str, Any], new: dict[str, Any]) -> str:
     if is_json(text):
         indent = re.search(r"\n([ \t]+)", text)
         return json.dumps(to_json(new), indent=indent[1] if indent else None, ensure_ascii=False) + "\n"
-    text = _EXPLICIT_KEY.sub(r"\1:", text)
     try:
         return _applied(_applied(_terminated(text), _Editor.updates, old, new), _Editor.removals, old, new)
     except yaml.YAMLError:
