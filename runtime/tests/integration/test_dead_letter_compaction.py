@@ -8,7 +8,7 @@ from dataclasses import replace
 import amqp
 import pytest
 
-from celery_platform._core.outcomes import EXPECTED
+from celery_platform._core.outcomes import CHORD_INCOMPLETE, EXPECTED
 from celery_platform._dead_letters import parts, rabbitmq_compaction
 from celery_platform._dead_letters.rabbitmq_store import RabbitStore
 from support.outages import alarm
@@ -55,6 +55,15 @@ def test_purge_cuts_the_log_and_keeps_the_older_letter_with_its_expiry(shop, sto
     member = f"{{'{url.rpartition('/')[2]}_{store.queue.name}', node()}}"
     query = f"{{ok, {{_, Overview}}, _}} = ra:local_query({member}, fun rabbit_fifo:overview/1), maps:get(smallest_raft_index, Overview)."
     assert int(control("eval", query)) > 30
+
+
+@pytest.mark.slow
+def test_partial_replay_frees_the_space(shop, store):
+    store.add(letter("cannot-be-replayed", reason=CHORD_INCOMPLETE))
+    flood(store)
+    assert cli(shop, "dead-letters", "replay", "--all", "--yes", status=1).stdout == "7 replayed\n"
+    (kept,) = messages(store, store.queue)
+    assert rabbitmq_compaction.DEADLINE_HEADER in kept.headers
 
 
 @pytest.mark.slow
