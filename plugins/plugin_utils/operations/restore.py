@@ -181,7 +181,7 @@ def _redis_lines(loaded: Facts) -> Iterator[str]:
     if stalled := loaded.get("stalled"):
         yield (
             f"WARNING: {len(stalled)} chords will not run their bodies, because their last tasks ended after the loss. "
-            f"Their header tasks have run, so send only the bodies. One header task of each: {', '.join(stalled)}."
+            f"Send only the bodies, unless you have done so. One header task of each: {', '.join(stalled)}."
         )
     if (unknown := loaded.get("unknown")) and unknown["count"]:
         examples = ", ".join(unknown["examples"])

@@ -50,8 +50,7 @@ REPLAYED, PURGED = {"replayed": ["id"]}, {"purged": ["id"]}
         ("dead_letters", {}, {}, "doubtful"),
         ("dead_letters", {}, INTACT | ONLY_LETTERS, "doubtful"),
         ("dead_letters", {"is_present": True}, {}, "present"),
-        ("dead_letters", {"state": "SUCCESS"}, INTACT, "finished"),
-        ("dead_letters", {"state": "SUCCESS"}, {}, "doubtful"),
+        ("dead_letters", {"state": "SUCCESS"}, {}, "finished"),
         ("dead_letters", {"state": "FAILURE"}, {}, "doubtful"),
         ("dead_letters", {}, REPLAYED, "doubtful"),
         ("dead_letters", {"state": "FAILURE"}, REPLAYED, "doubtful"),
@@ -60,7 +59,9 @@ REPLAYED, PURGED = {"replayed": ["id"]}, {"purged": ["id"]}
         ("dead_letters", {}, {"replayed": ["key"]} | INTACT, "replayed"),
         ("dead_letters", {}, PURGED, "purged"),
         ("dead_letters", {}, PURGED | ONLY_LETTERS, "dead_letters"),
-        ("dead_letters", {}, REPLAYED | PURGED | ONLY_LETTERS | INTACT, "replayed"),
+        ("dead_letters", {}, REPLAYED | PURGED | ONLY_LETTERS | INTACT, "doubtful"),
+        ("dead_letters", {}, REPLAYED | PURGED, "purged"),
+        ("queued", {"state": "FAILURE"}, REPLAYED | PURGED, "purged"),
     ],
 )
 def test_decision(kind, facts, situation, decision):

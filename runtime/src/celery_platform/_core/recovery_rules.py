@@ -119,28 +119,32 @@ def _has_finished(saved: Saved, situation: Situation) -> bool:
 
 def _ends_a_chord(saved: Saved, situation: Situation) -> bool:
     """Return whether a worker must discard a revoked task, so that its chord fails. Workers do not know the revokes of the history."""
-    return saved.is_in_chord and not any(id_ in situation.revoked for id_ in saved.ids)
+    return saved.is_in_chord and not _is_listed(saved, situation.revoked)
 
 
 def _decide_letter(saved: Saved, situation: Situation) -> str:
     removal = _removal(saved, situation)
     if removal == PURGED and situation.only_dead_letters:
-        return DEAD_LETTERS
+        # A replay may have preceded the purge, or have followed an earlier restore.
+        return DOUBTFUL if _is_listed(saved, situation.replayed) else DEAD_LETTERS
     if removal and _is_final(removal, situation):
         return removal
-    # A loss removes a letter without a replay. A success may then be that of another task with the same ID.
-    if saved.state == "SUCCESS" and (removal or not situation.is_lost):
+    if saved.state == "SUCCESS":
         return FINISHED
     # No history is certain to have every replay: it lacks those of `celery-exec`, and is lost with its host.
     return DOUBTFUL
 
 
 def _removal(saved: Saved, situation: Situation) -> str:
-    if any(id_ in situation.replayed for id_ in saved.ids):
-        return REPLAYED
-    if any(id_ in situation.purged for id_ in saved.ids):
+    if _is_listed(saved, situation.purged):
         return PURGED
+    if _is_listed(saved, situation.replayed):
+        return REPLAYED
     return ""
+
+
+def _is_listed(saved: Saved, ids: Collection[str]) -> bool:
+    return any(id_ in ids for id_ in saved.ids)
 
 
 def _is_final(removal: str, situation: Situation) -> bool:
