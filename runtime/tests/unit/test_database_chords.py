@@ -190,13 +190,11 @@ def test_task_that_ignores_its_result_can_report_its_success():
 
 
 @with_django
-def test_replay_that_ignores_its_result_leaves_a_letter_for_the_body():
-    chord = Chord("ab")
-    chord.finish("a", KeyError())
-    chord.finish("b")
-    request = Context(id="a", group="header", chord=chord.body)
-    chord.backend.mark_as_done("a", "ignored", request, False)
-    assert (chord.events, chord.rows.count()) == (["errback", "letter"], 0)
+def test_task_that_ignores_its_result_can_report_its_failure():
+    chord = Chord("a")
+    chord.backend.store_result("a", KeyError(), "FAILURE")
+    chord.backend.mark_as_done("a", "ignored", Context(id="a", group="header", chord=chord.body), False)
+    assert (chord.events, chord.results.get(task_id="a").status) == (["errback"], "FAILURE")
 
 
 @with_django

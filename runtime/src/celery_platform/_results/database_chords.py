@@ -87,7 +87,7 @@ class _DatabaseChords(extensions.Wrapper):
 
     def mark_as_done(self, task_id: str, result: Any, request: Any = None, store_result: bool = True, *args: Any, **options: Any) -> Any:
         if not store_result or getattr(request, "ignore_result", False):
-            self._drop_stale_state(task_id, request, keep=frozenset({states.SUCCESS}))
+            self._drop_stale_state(task_id, request, keep=states.READY_STATES)
         return super().mark_as_done(task_id, result, request, store_result, *args, **options)
 
     def mark_as_failure(self, task_id: str, exc: Any, traceback: Any = None, request: Any = None, *args: Any, **options: Any) -> Any:
