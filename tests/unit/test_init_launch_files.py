@@ -79,14 +79,15 @@ def test_combined_and_outranked_files_are_named(tmp_path):
     assert "a.service, b.service were combined" in found.remarks[1]
 
 
-@pytest.mark.parametrize(("count", "copies"), [("scale: ${N:-2}", [1]), ("scale: !reset null", [1]), ("scale: 0", []), ("tty: true", [])])
-def test_production_can_enable_a_worker_that_the_base_file_turns_off(tmp_path, count, copies):
+@pytest.mark.parametrize("overlay", ["scale: ${N:-2}", "scale: !reset null"])
+@pytest.mark.parametrize(("base", "copies"), [("scale: 0", 1), ("deploy: {replicas: 3}", 3)])
+def test_unreadable_count_of_an_overlay_loses_no_worker(tmp_path, base, overlay, copies):
     files = {
-        "compose.yml": "services:\n  worker:\n    image: shop\n    command: celery -A shop worker\n    scale: 0\n",
-        "compose.prod.yml": f"services:\n  worker:\n    {count}\n",
+        "compose.yml": f"services:\n  worker:\n    image: shop\n    command: celery -A shop worker\n    {base}\n",
+        "compose.prod.yml": f"services:\n  worker:\n    {overlay}\n",
     }
 
-    assert [worker.copies for worker in read(tmp_path, files).workers] == copies
+    assert [worker.copies for worker in read(tmp_path, files).workers] == [copies]
 
 
 def test_compose_file_for_production_extends_the_base_file(tmp_path):

@@ -231,12 +231,10 @@ def _service(name: str, service: Mapping[str, Any], replicas: object) -> Service
         words = [f"{item.get('name')}={item.get('value', '')}" if isinstance(item, Mapping) else str(item) for item in variables]
     build = service.get("build") or ""
     context = build.get("context", "") if isinstance(build, Mapping) else build
-    stated = [_copies(place[key]) for place, key in ((service, "scale"), (_mapping(service.get("deploy")), "replicas")) if key in place]
-    # A count that is reset, or comes from a variable, must not inherit a base file's 0.
-    copies = next((count for count in stated if count is not None), 1) if stated else _copies(replicas)
+    copies = service.get("scale") or _mapping(service.get("deploy")).get("replicas", replicas)
     has_image = not {"image", "build", "extends"}.isdisjoint(service)
     profiles = list(map(str, service["profiles"])) if isinstance(service.get("profiles"), list) else []
-    return Service(name, [command], _assignments(words), str(context), copies, has_image, profiles)
+    return Service(name, [command], _assignments(words), str(context), _copies(copies), has_image, profiles)
 
 
 def _script(text: str) -> Iterator[Service]:
