@@ -146,7 +146,7 @@ def test_report_ends_with_the_commands_for_the_review():
 def test_report_names_the_chords_that_cannot_send_their_bodies():
     (line,) = restore._redis_lines({"stalled": ["a", "b"]})
 
-    assert line.startswith("WARNING: 2 chords will not run their bodies")
+    assert line.startswith("WARNING: 2 chords have not sent their bodies")
     assert line.endswith(": a, b.")
 
 

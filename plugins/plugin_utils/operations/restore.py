@@ -180,8 +180,10 @@ def _redis_lines(loaded: Facts) -> Iterator[str]:
         yield f"{len(overdue)} RedBeat entries were due since the backup, and wait for their next time: {', '.join(overdue[:MOST_SHOWN])}."
     if stalled := loaded.get("stalled"):
         yield (
-            f"WARNING: {len(stalled)} chords will not run their bodies, because their last tasks ended after the loss. "
-            f"Send only the bodies, unless you have done so. One header task of each: {', '.join(stalled)}."
+            f"WARNING: {len(stalled)} chords have not sent their bodies, because their last tasks ended after the loss. "
+            "Review the restored tasks first, because the replay of a header task sends its chord's body. "
+            f"Then `{command('restore --check')}` names the chords whose bodies you must send yourself, once. "
+            f"One header task of each: {', '.join(stalled)}."
         )
     if (unknown := loaded.get("unknown")) and unknown["count"]:
         examples = ", ".join(unknown["examples"])
