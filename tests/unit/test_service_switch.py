@@ -37,10 +37,14 @@ def test_serial_workers(options, application, expected):
 
 
 @pytest.mark.parametrize(("name", "unit", "seconds"), [("batch", "1min", 7030), ("mail", "1min", 930), ("batch", "3h", 10800)])
-def test_stop_timeout_covers_the_running_tasks_of_that_worker(name, unit, seconds):
-    facts = Facts(time_limit=900, running_limits={"celery@batch.host": 7000})
+def test_stop_timeout_covers_the_running_tasks_of_that_worker(tmp_path, name, unit, seconds):
+    services = Services(None, Systemd(None, run=str(tmp_path)), str(tmp_path))
+    services.read = lambda: {BATCH: worker(options=f"--hostname=celery@{name}.host", TimeoutStopUSec=unit)}
+    services.earlier = Facts(time_limit=900, running_limits={"celery@batch.host": 7000})
 
-    assert facts.stop_seconds(worker(options=f"--hostname=celery@{name}.host", TimeoutStopUSec=unit)) == seconds
+    services.prepare(new_revision=True, ask=False)
+
+    assert f"TimeoutStopSec={seconds}\n" in (tmp_path / f"systemd/system/{BATCH}.d/zz-switch.conf").read_text()
 
 
 @pytest.mark.parametrize(

@@ -61,7 +61,7 @@ def test_strongest_limit_wins(environment, inventory, application, worker, task,
         ({"time_limit": 7000}, (50, None), 50),
         ({"soft_time_limit": 3600}, (None, None), 5400),
         ({}, (None, 3600), 5400),
-        *(({"time_limit": unusable}, (None, None), 0) for unusable in ("7000", math.inf, sys.maxsize)),
+        *(({"time_limit": unusable}, (None, None), 1) for unusable in ("7000", math.inf, sys.maxsize)),
     ],
 )
 def test_longest_limit_is_that_of_a_running_task(environment, monkeypatch, task, call, expected):
@@ -69,6 +69,7 @@ def test_longest_limit_is_that_of_a_running_task(environment, monkeypatch, task,
     app = Celery("shop", set_as_current=False)
     work = app.task(name="work", shared=False, **task)(nothing)
     app.task(name="idle", shared=False, time_limit=86400)(nothing)
-    monkeypatch.setattr(state, "active_requests", [SimpleNamespace(type="work", task=work, time_limits=call)])
+    requests = [SimpleNamespace(type="work", task=work, time_limits=limits) for limits in (call, (1, None))]
+    monkeypatch.setattr(state, "active_requests", requests)
 
     assert Limits(app, load_settings(), None, None).longest_running() == expected
