@@ -116,6 +116,21 @@ def test_stop_allows_for_the_time_limit_of_a_running_task(systemd_site, options,
     assert f'"running_limits": {{"{node}": {limit}}}' in described
 
 
+def test_stop_does_not_apply_the_default_soft_limit_to_a_task_with_only_a_hard_limit(systemd_site):
+    site, manager = systemd_site
+    site.set(time_limit="3")
+    with site.worker("--queues=default", "--without-mingle") as worker:
+        site.producer().send_task("hold", time_limit=7000)
+        wait_for("the task's start", (site.folder / "started").exists)
+        worker.terminate()
+        wait_for("the stop", lambda: manager.last("STOPPING=1"))
+        # The pool checks the limits once a second.
+        time.sleep(4)
+        (site.folder / "gate").touch()
+        worker.wait(30)
+    assert re.search(r"Task hold\S+ succeeded", site.log())
+
+
 @only_in_test_all
 def test_a_worker_works_whose_health_file_cannot_be_written(site: Site, redis_url: str) -> None:
     site.write(SHOP)

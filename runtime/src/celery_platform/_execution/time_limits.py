@@ -122,7 +122,7 @@ class _LimitedPool(extensions.Wrapper):
         if soft and self.uses_semaphore and self.limits.is_default_soft(name, soft_timeout):
             target = partial(soft_limits.run_with_default, soft, target)
         result = super().apply_async(target, *args, timeout=hard, soft_timeout=soft, **options)
-        # billiard replaces None with the pool's limit. It reads the value again when a process accepts the task.
+        # billiard replaces None with the pool's limit, here and again during a shutdown. It takes 0 as no limit.
         if soft is None and hasattr(result, "_soft_timeout"):
-            result._soft_timeout = None
+            result._soft_timeout = 0
         return result
