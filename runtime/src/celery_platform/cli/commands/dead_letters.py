@@ -287,7 +287,8 @@ def _selected(
     if finished:
         click.echo(f"Skipped {finished} finished tasks whose result was not stored. To run them again, add --reason {RESULT_NOT_STORED}.")
     for reason, count in restored.items():
-        click.echo(printable(f"Skipped {count} tasks from a backup that may have run since. To run them, add --reason {reason}."))
+        advice = f"Replay by ID those that have not. If all are safe to repeat, add --reason {reason}."
+        click.echo(printable(f"Skipped {count} tasks from a backup that may have run since. {advice}"))
     return selected
 
 
