@@ -26,7 +26,6 @@ added: {description: "The numbers that were added, by the decision for a task or
 omitted: {description: "The numbers of tasks and dead letters that were left out, by reason.", returned: success, type: dict}
 pauses: {description: "The queues whose pause is restored, by application.", returned: success, type: dict}
 overdue: {description: The names of the RedBeat entries that skip a run., returned: success, type: list}
-stalled: {description: The ID of one task of each chord that cannot send its body., returned: success, type: list}
 unknown: {description: "The C(count) and some C(examples) of the unknown keys, which are left out.", returned: success, type: dict}
 """
 
@@ -159,7 +158,6 @@ def work(server: dict[str, Any], path: str, selection: dict[str, Any] | None = N
     added, omitted = dict(difference.added), dict(difference.skipped)
     unknown = {"count": len(difference.unknown), "examples": [printable(key, 80) for key in sorted(difference.unknown)[:3]]}
     notices = {"pauses": difference.pauses, "overdue": [printable(name, 80) for name in difference.overdue], "unknown": unknown}
-    notices["stalled"] = sorted(printable(id_, 80) for id_ in difference.stalled)
     return {"created": taken, "saved": saved, "added": added, "omitted": omitted, **notices}
 
 

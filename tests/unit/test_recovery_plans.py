@@ -143,13 +143,6 @@ def test_report_ends_with_the_commands_for_the_review():
     assert report["text"].endswith("dead-letters replay --all --reason restored")
 
 
-def test_report_names_the_chords_that_cannot_send_their_bodies():
-    (line,) = restore._redis_lines({"stalled": ["a", "b"]})
-
-    assert line.startswith("WARNING: 2 chords have not sent their bodies")
-    assert line.endswith(": a, b.")
-
-
 @pytest.mark.parametrize(("line", "effect", "status"), [(PURGED_LINE, "purged", 0), (REPLAYED_LINE, "replayed", 1)])
 def test_restore_skips_the_dead_letters_that_a_command_has_reported(tmp_path, line, effect, status):
     audit = {"directory": str(tmp_path), "record": run("dead-letters") | {"id": "1"}, "application": "shop"}

@@ -127,8 +127,6 @@ class Merge:
         #: The names of the RedBeat entries that skip a run, and the keys that are not copied because their meaning is unknown.
         self.overdue: list[str] = []
         self.unknown: list[str] = []
-        #: The ID of one task of each chord that cannot send its body.
-        self.stalled: list[str] = []
         #: The decision for each task that is added.
         self._decisions: dict[Store, dict[int | bytes, str]] = defaultdict(dict)
         self._revokes: dict[bytes, dict[str, float]] = {}
@@ -301,7 +299,6 @@ class Merge:
         if not self._selection.lost_databases.get(str(database), self._selection.reschedule):
             found[restored_keys.SCHEDULES] = set()
         keys = restored_keys.Keys(self._source, self._target)
-        self.stalled += keys.stalled_chords(found[restored_keys.CHORDS])
         schedules = found[restored_keys.SCHEDULES]
         return {
             restored_keys.REVOKES: keys.missing(found[restored_keys.REVOKES], merges=True),

@@ -20,8 +20,6 @@ TRANSIENT, UNKNOWN = "transient", "unknown"
 ENTRY, DUE_TIMES, STATIC_NAMES = b"redbeat:", b"redbeat::schedule", b"redbeat::statics"
 #: The suffixes of a chord's counters, and those of its size and of the claim to end it (celery_platform/_results/redis_chords.py).
 COUNTER, SIZE, CLAIM = re.compile(rb"[.][a-z]\Z"), b".s", b".c"
-#: The suffixes of a chord's finished tasks, each as `<ID>:<index>`, of the failed ones, and of the number of tasks added to its header.
-COUNTED, FAILED, ADDED = b".d", b".f", b".t"
 #: The first pattern that matches the start of a name gives its kind. Celery 5.4 puts an underscore before the key of a result.
 KINDS = {
     RESULTS: f"_?{layout.TASK_RESULT}",
@@ -81,26 +79,6 @@ class Keys:
         # Sizes and claims come last, so that the next run completes the chords of an interrupted restore.
         wanted.sort(key=lambda key: (key.endswith(CLAIM), key.endswith(SIZE)))
         yield from self.missing(wanted, merges=True)
-
-    def stalled_chords(self, keys: Collection[bytes]) -> Iterator[str]:
-        """Yield the ID of one task of each chord whose header has succeeded without the lost counts. No worker will send its body."""
-        names = [key.removesuffix(SIZE) for key in keys if key.endswith(SIZE)]
-        has_counted = list(read_all(self._target, (("EXISTS", name + COUNTED) for name in names)))
-        for name in compress(names, has_counted):
-            # The claim is read last, because the count of a chord's last task sets it. A failed task's replay sends the body itself.
-            reads: list[Command] = [
-                ("SMEMBERS", name + COUNTED),
-                ("MGET", name + SIZE, name + ADDED),
-                ("EXISTS", name + FAILED, name + CLAIM),
-            ]
-            finished, (size, added), has_ended = self._target.pipeline(reads)
-            if size is None:
-                saved, (size, saved_added), had_ended = self._source.pipeline(reads)
-                finished = {*finished, *saved}
-                added = added or saved_added
-                has_ended = has_ended or had_ended
-            if size and not has_ended and len(finished) >= int(size) + int(added or 0):
-                yield min(finished).rpartition(b":")[0].decode(errors="replace")
 
     def _copy(self, key: bytes, kind: str, deadline: int, value: bytes | None) -> Write:
         if value is not None:

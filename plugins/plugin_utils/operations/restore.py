@@ -178,13 +178,6 @@ def _outcome_lines(results: Sequence[Facts], check: bool) -> Iterator[str]:
 def _redis_lines(loaded: Facts) -> Iterator[str]:
     if overdue := loaded.get("overdue"):
         yield f"{len(overdue)} RedBeat entries were due since the backup, and wait for their next time: {', '.join(overdue[:MOST_SHOWN])}."
-    if stalled := loaded.get("stalled"):
-        yield (
-            f"WARNING: {len(stalled)} chords have not sent their bodies, because their last tasks ended after the loss. "
-            "Review the restored tasks first, because the replay of a header task sends its chord's body. "
-            f"Then `{command('restore --check')}` names the chords whose bodies you must send yourself, once. "
-            f"One header task of each: {', '.join(stalled)}."
-        )
     if (unknown := loaded.get("unknown")) and unknown["count"]:
         examples = ", ".join(unknown["examples"])
         yield (
