@@ -96,6 +96,16 @@ def probe():
 def late():
     time.sleep(300)
 
+@app.task(name="tidy", soft_time_limit=1)
+def tidy():
+    try:
+        time.sleep(300)
+    except SoftTimeLimitExceeded:
+        open("tidying", "w").close()
+        # A stopping pool checks the limits once a second.
+        time.sleep(4)
+        open("tidied", "w").close()
+
 signals.task_prerun.connect(interrupt, sender=late)
 """
 
@@ -118,3 +128,15 @@ def test_signal_is_not_swallowed_or_repeated(site, redis_url, broker, request):
     places = ("event", "arguments", "receiver", "state", "log message", "formatter", "record factory")
     expected = dict.fromkeys(places, "SoftTimeLimitExceeded") | {"cleanup": None, "termination": "SystemExit"}
     assert json.loads((site.folder / "raised").read_text()) == expected
+
+
+def test_stop_does_not_interrupt_the_cleanup_after_a_soft_limit(site, redis_url):
+    site.write(SHOP)
+    site.set(broker_url=f"{redis_url}/0", queues='["default"]')
+    with site.worker("--without-mingle") as worker:
+        site.producer().send_task("tidy")
+        wait_for("the cleanup", (site.folder / "tidying").exists, why=site.log)
+        worker.terminate()
+        worker.wait(60)
+
+    assert (site.folder / "tidied").exists(), site.log()

@@ -61,7 +61,7 @@ def test_strongest_limit_wins(environment, inventory, application, worker, task,
         ({"time_limit": 7000}, (50, None), 50),
         ({"soft_time_limit": 3600}, (None, None), 5400),
         ({}, (None, 3600), 5400),
-        *(({"time_limit": unusable}, (None, None), 1) for unusable in ("7000", math.inf, sys.maxsize)),
+        *(({"time_limit": unusable}, (None, None), 1) for unusable in ("7000", math.inf, sys.maxsize, 10**9)),
     ],
 )
 def test_longest_limit_is_that_of_a_running_task(environment, monkeypatch, task, call, expected):

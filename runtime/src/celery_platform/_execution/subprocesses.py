@@ -68,7 +68,7 @@ def install(app: Celery) -> None:
         UnsupportedVersion: if Celery lacks a method that is overridden here.
     """
     patching.require(asynpool.AsynPool, "on_job_process_down", "terminate_job", "TimeoutHandler")
-    patching.require(pool.TimeoutHandler, "on_hard_timeout")
+    patching.require(pool.TimeoutHandler, "on_soft_timeout", "on_hard_timeout")
     if sys.platform == "linux":
         extensions.add("process_pool", _KillingPool)
         extensions.add("request", _WaitingRequest)
@@ -198,6 +198,11 @@ def _stop_subprocesses(pid: int, job: pool.ApplyResult, grace: float = ORPHAN_GR
 
 
 class _TimeoutHandler(pool.TimeoutHandler):
+    def on_soft_timeout(self, job: pool.ApplyResult) -> None:
+        super().on_soft_timeout(job)
+        # During a shutdown, billiard checks all limits anew, and would interrupt the task's cleanup.
+        job._soft_timeout = 0
+
     def on_hard_timeout(self, job: pool.ApplyResult) -> None:
         with _killing:
             # Before the worker learns of the limit, and may requeue the task.
