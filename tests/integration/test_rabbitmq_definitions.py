@@ -691,6 +691,8 @@ def test_connections_are_limited(define: Define, control: Control, channel: Call
 def test_exchanges_of_the_first_release_are_removed_and_its_tasks_are_kept(define, control, declare, channel, rabbitmq_node):
     """Version 0.1.0 sent to exchanges with the names of the queues, as the runtime does where it declares them."""
     declare("earlier", ["default"])
+    # That version had no queue for outcomes.
+    control("delete_queue", "--vhost=earlier", OUTCOMES)
     control("set_policy", "--vhost=earlier", "celery-platform", "^default$", '{"delivery-limit": 100}')
     applications = {"earlier": ["default"]}
     with Connection(f"{rabbitmq_node[0]}/earlier", password="guest") as connection:

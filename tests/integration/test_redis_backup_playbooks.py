@@ -59,6 +59,8 @@ class Site:
         environment |= {"ANSIBLE_STDOUT_CALLBACK": "progress", "ANSIBLE_LOG_PATH": str(self.folder / "log"), "TERM": "dumb"}
         # A short path in the private /etc, because Ansible's socket fails on Python 3.15.1 if TMPDIR has 76 to 79 characters.
         environment["TMPDIR"] = "/etc/tmp"
+        # The two hosts share their files, so they must not write them at the same time.
+        environment["ANSIBLE_FORKS"] = "1"
         session = ["setsid", "--ctty", "--wait"] if stdin != subprocess.DEVNULL else []
         return subprocess.Popen([*session, *command], cwd=REPOSITORY, env=environment, stdin=stdin, stdout=stdout, stderr=stdout, text=True)
 

@@ -211,6 +211,11 @@ def own_redis(port: int, folder: Path) -> subprocess.Popen[bytes]:
     return subprocess.Popen(command, stdout=subprocess.DEVNULL, cwd=folder)
 
 
+def wait_for_subscription(metrics, number):
+    # The exporter misses the events that are sent while it is disconnected, and the worker can reconnect first.
+    wait_for("the subscription", lambda: metrics.log.read_text().count("Receiving events from") >= number)
+
+
 @only_in_test_all
 def test_redis_may_stand_still_or_restart(site: Site, tmp_path: Path) -> None:
     site.write(SHOP)
@@ -233,6 +238,7 @@ def test_redis_may_stand_still_or_restart(site: Site, tmp_path: Path) -> None:
             time.sleep(3)
             server = own_redis(port, tmp_path)
             metrics.wait_for(1, "celery_broker_up", seconds=5)
+            wait_for_subscription(metrics, 2)
             site.producer().send_task("works", task_id="after")
             metrics.wait_for(1, "celery_tasks_total", "default", "succeeded", "works")
         log = metrics.log.read_text()
@@ -282,6 +288,7 @@ def test_sentinel_may_name_another_master(site: Site, tmp_path: Path) -> None:
             servers.kill(master)
             assert metrics.scrape()["celery_broker_up",] == 0
             metrics.wait_for(1, "celery_broker_up", seconds=30)
+            wait_for_subscription(metrics, 2)
             site.producer().send_task("works")
             metrics.wait_for(1, "celery_tasks_total", "default", "succeeded", "works")
 
@@ -294,16 +301,12 @@ def test_rabbitmq_may_restart_or_close_connections(
     shop, monitor = sites
     control = rabbitmq_node[1]
 
-    def wait_for_subscription(number: int) -> None:
-        # The exporter misses the events that are sent while it is disconnected, and the worker can reconnect first.
-        wait_for("the subscription", lambda: metrics.log.read_text().count("Receiving events from") >= number)
-
     with shop.worker("--hostname=one@here"), running(monitor) as metrics:
         metrics.wait_for(1, "celery_worker_up", "one@here")
         rabbitmq[1]("close_all_connections", "a test")
         # At once, though the connection that it has is gone.
         assert metrics.scrape()["celery_broker_up",] == 1
-        wait_for_subscription(2)
+        wait_for_subscription(metrics, 2)
         shop.producer().send_task("works")
         metrics.wait_for(1, "celery_tasks_total", "default", "succeeded", "works")
         control("stop_app")
@@ -312,7 +315,7 @@ def test_rabbitmq_may_restart_or_close_connections(
         finally:
             control("start_app")
         metrics.wait_for(1, "celery_broker_up", seconds=10)
-        wait_for_subscription(3)
+        wait_for_subscription(metrics, 3)
         shop.producer().send_task("works")
         metrics.wait_for(2, "celery_tasks_total", "default", "succeeded", "works")
 
