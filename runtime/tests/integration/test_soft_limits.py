@@ -96,15 +96,16 @@ def probe():
 def late():
     time.sleep(300)
 
-@app.task(name="tidy", soft_time_limit=1)
+@app.task(name="tidy", time_limit=10)
 def tidy():
     try:
         time.sleep(300)
     except SoftTimeLimitExceeded:
         open("tidying", "w").close()
         # A stopping pool checks the limits once a second.
-        time.sleep(4)
+        time.sleep(3)
         open("tidied", "w").close()
+        time.sleep(300)
 
 signals.task_prerun.connect(interrupt, sender=late)
 """
@@ -132,7 +133,7 @@ def test_signal_is_not_swallowed_or_repeated(site, redis_url, broker, request):
 
 def test_stop_does_not_interrupt_the_cleanup_after_a_soft_limit(site, redis_url):
     site.write(SHOP)
-    site.set(broker_url=f"{redis_url}/0", queues='["default"]')
+    site.set(broker_url=f"{redis_url}/0", queues='["default"]', soft_time_limit="1")
     with site.worker("--without-mingle") as worker:
         site.producer().send_task("tidy")
         wait_for("the cleanup", (site.folder / "tidying").exists, why=site.log)
@@ -140,3 +141,4 @@ def test_stop_does_not_interrupt_the_cleanup_after_a_soft_limit(site, redis_url)
         worker.wait(60)
 
     assert (site.folder / "tidied").exists(), site.log()
+    assert "Hard time limit (10s)" in site.log()

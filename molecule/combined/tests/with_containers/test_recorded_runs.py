@@ -18,4 +18,6 @@ def test_runs_are_recorded_with_the_release_of_the_container(node, orders):
     orders.send_task("orders.tasks.send_email", (1,)).get(timeout=20)
 
     wait_for("the recorded run", lambda: successes() > before, seconds=90, every=2)
-    assert report()["releases"][-1]["release"] == node.host.check_output("basename $(readlink -f /etc/celery/orders/current/release)")
+    # Records have whole minutes, so the return from an earlier test's image can appear a minute later.
+    current = node.host.check_output("basename $(readlink -f /etc/celery/orders/current/release)")
+    wait_for("the switch to the current release", lambda: report()["releases"][-1]["release"] == current, seconds=150, every=5)
