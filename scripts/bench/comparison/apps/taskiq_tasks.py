@@ -4,10 +4,14 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 
 import probe
 from taskiq.result_backends.dummy import DummyResultBackend
 from taskiq_redis import RedisAsyncResultBackend, RedisStreamBroker
+
+# Taskiq's --log-level does not reach the processes of a fork server, which Python uses since 3.14.
+logging.basicConfig(level=logging.INFO)
 
 # By default, a new consumer group skips the messages that are already in the stream.
 broker = RedisStreamBroker(url=probe.OPTIONS["broker"], consumer_id="0", **({"xread_count": 1} if probe.OPTIONS["equal"] else {}))
