@@ -200,7 +200,7 @@ def _stop_subprocesses(pid: int, job: pool.ApplyResult, grace: float = ORPHAN_GR
 class _TimeoutHandler(pool.TimeoutHandler):
     def on_soft_timeout(self, job: pool.ApplyResult) -> None:
         super().on_soft_timeout(job)
-        # During a shutdown, billiard checks all limits anew, and would interrupt the task's cleanup.
+        # During a shutdown, billiard checks all limits again, and would interrupt the task's cleanup.
         job._soft_timeout = 0
 
     def on_hard_timeout(self, job: pool.ApplyResult) -> None:
