@@ -21,6 +21,7 @@ PACKAGES = {
     "libjs-chart.js": ("/usr/share/javascript/chart.js/chart.min.js",),
     "libnss3-tools": ("certutil",),
     "logrotate": ("logrotate",),
+    "mariadb-server": ("mariadbd", "mariadb-install-db"),
     # The image role builds its base image with it if the registry is unreachable.
     "mmdebstrap": ("mmdebstrap",),
     # If Debian 12's Podman first runs without it, it keeps the CNI backend, on which the lab has no DNS.
