@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import re
+import shlex
 import signal
 import time
 from collections.abc import Callable
@@ -17,7 +19,7 @@ from celery_platform._observability import webhook as observability_webhook
 from celery_platform.exceptions import BadSettings
 from celery_platform.settings import SecretStr, Settings, load_settings
 from support.receivers import chat
-from support.sites import Site, wait_for
+from support.sites import Site, cli, wait_for
 from support.targets import only_in_test_all
 from support.webhook import Webhook, webhook
 
@@ -63,6 +65,7 @@ def shop(site: Site, redis_url: str, webhook: Webhook) -> Site:
 
 
 def test_a_worker_tells_what_goes_wrong(shop: Site, webhook: Webhook, redis_url: str) -> None:
+    shop.set(log_arguments="true")
     with shop.worker("--hostname=one@host", "--without-mingle") as worker:
         producer = shop.producer()
         ids = [producer.send_task("pay", ("card-4111",)).id for _ in range(50)]
@@ -89,7 +92,7 @@ def test_a_worker_tells_what_goes_wrong(shop: Site, webhook: Webhook, redis_url:
     earlier = sum(counts[:largest])
     assert f"[{', '.join(ids[earlier : earlier + 3])}, …]" in failed[largest]
     assert told.count("hang failed with TimeLimitExceeded") == 1
-    assert told.count(hung) == 1
+    assert told.count(f"[{hung}]") == 1
     assert "Discarded a message for the unregistered task unknown" in told
     assert told.count("A pool process died: signal 9 (SIGKILL) (it was running no task)") == 1
     assert told.count("Lost the connection to the broker") == told.count("broker: ConnectionError") == 1
@@ -101,7 +104,7 @@ def test_a_worker_tells_what_goes_wrong(shop: Site, webhook: Webhook, redis_url:
 
 @pytest.mark.parametrize("encryption", ["on", pytest.param("migrate", marks=only_in_test_all)])
 def test_alert_has_only_the_type_of_an_error_with_encryption(shop: Site, webhook: Webhook, encryption: str) -> None:
-    shop.set(encryption=encryption)
+    shop.set(encryption=encryption, log_arguments="true")
     shop.secret(encryption_keys="A" * 43 + "=")
     with shop.worker("--pool=solo"):
         shop.run("python", "-c", "import celery_platform; celery_platform.load('producer').send_task('pay', ('card-4111',))")
@@ -109,6 +112,29 @@ def test_alert_has_only_the_type_of_an_error_with_encryption(shop: Site, webhook
 
     assert "pay failed with ValueError: (queue default, host " in webhook.all()
     assert "refused" not in webhook.all()
+
+
+@pytest.mark.promise("Someone reads logs, events or alerts")
+@pytest.mark.parametrize("task_id", ["6f1c2a9e-0b1d-4c7e-9a53-2d8f4e6b7c10", "invoice 7; May"])
+def test_alert_names_the_command_that_shows_the_error_text(shop: Site, webhook: Webhook, task_id: str) -> None:
+    with shop.worker("--pool=solo"):
+        shop.producer().send_task("pay", ("card-4111",), task_id=task_id)
+        wait_for("the alert", lambda: "pay failed with ValueError" in webhook.all())
+
+    assert "refused" not in webhook.all()
+    (command,) = re.findall(rf"Details: celery-stack (.*) \[{task_id}\]", webhook.all())
+    assert "ValueError: refused by" in cli(shop, *shlex.split(command)).stdout
+
+
+def test_alert_refers_to_the_log_without_dead_letters(shop: Site, webhook: Webhook) -> None:
+    shop.set(dead_letters="false")
+    with shop.worker("--pool=solo"):
+        task_id = shop.producer().send_task("pay", ("card-4111",)).id
+        wait_for("the alert", lambda: "pay failed with ValueError" in webhook.all())
+
+    assert "refused" not in webhook.all()
+    assert f"Details: celery-stack logs --grep {task_id} [" in webhook.all()
+    assert re.search(f"{task_id}.*refused by", shop.log())
 
 
 @only_in_test_all

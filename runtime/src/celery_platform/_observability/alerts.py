@@ -11,6 +11,7 @@ import atexit
 import functools
 import logging
 import os
+import shlex
 import socket
 import sys
 from collections.abc import Callable
@@ -47,10 +48,11 @@ SWITCH_MARKER = "WORKER_SWITCH_MARKER"
 class AlertHooks:
     """Observes a worker or beat, and queues alerts."""
 
-    def __init__(self, alerts: Webhook, shows_errors: bool) -> None:
+    def __init__(self, alerts: Webhook, settings: Settings) -> None:
         self.alerts = alerts
-        #: Whether an alert may quote an error's text, which can contain the task's data.
-        self._shows_errors = shows_errors
+        #: An error's text can quote the task's arguments, as an HTTP error does with its URL.
+        self._shows_errors = settings.log_arguments and settings.encryption == "off"
+        self._details_command = "dead-letters show" if settings.dead_letters else "logs --grep"
         self.stopping = ""
         self._worker: WorkController | None = None
         self._is_replaced = False
@@ -100,6 +102,7 @@ class AlertHooks:
             self.killed.add(request.worker_pid)
         task = task_fields(request.name, Context(request.request_dict))
         detail = f"(queue {task['queue']}, host {socket.gethostname()}, attempt {task['attempt']})"
+        detail += f". Details: celery-stack {self._details_command} {shlex.quote(request.id)}"
         if self._shows_errors:
             first_line = self.alerts.mask(str(exception).partition("\n")[0])[:MAX_SUMMARY_LENGTH]
             detail = f"{first_line} {detail}"
@@ -215,7 +218,7 @@ def install(app: Celery, settings: Settings) -> None:
     """Set up alerts for a worker or beat, if a webhook is configured."""
     if (url := settings.alert_webhook or settings.alert_email) is None:
         return
-    hooks = AlertHooks(Webhook(settings, url, masker(settings)), shows_errors=settings.encryption == "off")
+    hooks = AlertHooks(Webhook(settings, url, masker(settings)), settings)
     patches.PROCESS_DOWN.require()
     hooks.failures()
     app.Beat.Service = _alerting_service(app.Beat.Service, hooks.alerts)
