@@ -3,6 +3,7 @@
 import json
 import threading
 import time
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
@@ -139,7 +140,29 @@ def test_work_that_is_sent_anew_runs_after_a_restart(shop):
 @pytest.mark.parametrize("shop", ["redis"], indirect=True)
 def test_sender_whose_clock_is_ahead_revokes_its_own_task(shop):
     ahead = "import time; clock = time.time; time.time = lambda: clock() + 600"
-    run(shop, f"{ahead}; app.send_task('note', ('revoked',), queue='later').revoke(); app.send_task('note', ('wanted',), queue='later')")
+    revoked = "app.send_task('note', ('revoked',), queue='later', task_id='revoked').revoke()"
+    run(shop, f"{ahead}; {revoked}; app.send_task('note', ('wanted',), queue='later')")
+    assert_only_the_wanted_task_runs(shop)
+
+
+@pytest.mark.parametrize("shop", ["redis"], indirect=True)
+def test_revoke_from_a_clock_that_is_far_ahead_does_not_misdate_or_hide_later_revokes(shop):
+    store = store_of(shop)
+    run(shop, "import time; clock = time.time; time.time = lambda: clock() + 86400; app.control.revoke('early')")
+    assert list(store.read()) == ['"early"']
+
+    store.add({'"later"': None})
+
+    assert store.read_new() == {'"later"': pytest.approx(time.time(), abs=600)}
+    assert store.read_new() == {}
+
+
+@pytest.mark.parametrize("shop", ["redis"], indirect=True)
+def test_uuid_that_was_revoked_before_it_was_sent_does_not_run_on_a_new_worker(shop):
+    task_id = uuid.uuid4()
+    run(shop, f"app.control.revoke('{task_id}')")
+    outlast_clock_tolerance()
+    run(shop, f"app.send_task('note', ('revoked',), queue='later', task_id='{task_id}'); app.send_task('note', ('wanted',), queue='later')")
     assert_only_the_wanted_task_runs(shop)
 
 

@@ -1,6 +1,7 @@
 """A stored revoke stops the tasks that were created before it."""
 
 import time
+import uuid
 
 import pytest
 
@@ -15,6 +16,20 @@ BY_ID, BY_STAMP = {"id": "reminder"}, {"id": "other", "stamps": {"customer": [41
 @pytest.mark.parametrize(("created", "expected"), [(99, True), (100.5, True), (102, False)])
 def test_dated_task_is_revoked_only_if_it_existed(task, created, expected):
     assert is_revoked(task | {CREATED_HEADER: created}, {'"reminder"': 100, '["customer", 42]': 100}) is expected
+
+
+@pytest.mark.parametrize("form", [str, lambda id: id.hex, lambda id: str(id).upper(), lambda id: id])
+@pytest.mark.parametrize(("delay", "expected"), [(-86400, True), (4, True), (3 * 3600, True), (3 * 3600 + 2, False)])
+def test_revoked_uuid_is_stopped_for_three_hours(form, delay, expected):
+    id = form(uuid.UUID("6f1c2a52-9d3e-4b7a-8c10-5e2f7a9b3c4d"))
+
+    assert is_revoked({"id": id, CREATED_HEADER: 100 + delay}, {encode(id): 100}, encode) is expected
+
+
+def test_stamp_of_a_task_with_a_uuid_has_no_window():
+    task = BY_STAMP | {"id": str(uuid.uuid4()), CREATED_HEADER: 104}
+
+    assert not is_revoked(task, {'["customer", 42]': 100})
 
 
 @pytest.mark.parametrize(

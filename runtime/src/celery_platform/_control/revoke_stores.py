@@ -52,6 +52,8 @@ READER_HEARTBEAT = 15
 READ_WAIT = 60
 #: The header of a RabbitMQ message with the time of each line. Version 0.10.0 reads the same lines, and writes no times.
 TIMES_HEADER = "celery_platform_times"
+#: Seconds by which a revoke in Redis may be dated ahead, and still be ordered with the others.
+MAX_LEAD = 5
 REVOKE = Script("revoke")
 
 #: The Unix time of each revoke.
@@ -149,7 +151,7 @@ class RedisRevokes:
             for batch in _batches(revokes):
                 pairs = ((revoke, "" if when is None else round(when * MICROSECONDS)) for revoke, when in batch.items())
                 now = round(time.time() * MICROSECONDS)
-                REVOKE.run(client, [self._key], layout.MAX_REVOKES, now, *chain.from_iterable(pairs))
+                REVOKE.run(client, [self._key], layout.MAX_REVOKES, now, MAX_LEAD * MICROSECONDS, *chain.from_iterable(pairs))
             if problem := self._replicas.problem(client):
                 raise OperationalError(problem)
 
@@ -157,14 +159,14 @@ class RedisRevokes:
         """Return all revokes. Readers of Redis never have to `wait` for each other."""
         self._last_score = 0
         self.client.connection_pool.disconnect(inuse_connections=False)
-        return self.read_new()
+        return self.read_new(include_future=True)
 
-    def read_new(self) -> Revokes:
-        """Return the revokes that were added since the last reading."""
+    def read_new(self, include_future: bool = False) -> Revokes:
+        """Return the revokes that were added since the last reading. Those from a clock that is far ahead are new when they fall due."""
         options: dict[str, Any] = {"byscore": True, "withscores": True}
-        found: Any = self.client.zrange(self._key, f"({self._last_score:.0f}", "+inf", **options)
-        if found:
-            self._last_score = found[-1][1]
+        horizon = (time.time() + MAX_LEAD) * MICROSECONDS
+        found: Any = self.client.zrange(self._key, f"({self._last_score:.0f}", "+inf" if include_future else horizon, **options)
+        self._last_score = max((score for _, score in found if score <= horizon), default=self._last_score)
         return latest((member.decode(errors="replace"), score / MICROSECONDS) for member, score in found)
 
 

@@ -3,8 +3,8 @@
 A sender stores a revoke and then broadcasts it, and a worker opens its mailbox and then reads the store. So each revoke arrives in at
 least one way, and a task costs no lookup. This replaces Celery's exchange between starting workers (mingle).
 
-A broadcast goes into Celery's own state, where it stops every matching task until the worker restarts. A stored revoke stops only the
-work that existed when it was made (_core/revoke_rules.py).
+A broadcast goes into Celery's own state, where it stops every matching task until the worker restarts. A stored revoke has an
+end (_core/revoke_rules.py).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Which tasks a stored revoke stops: those whose work existed when the revoke was made.
+"""Which tasks a stored revoke stops: those whose work existed when the revoke was made, or for a UUID up to three hours later.
 
 A revoke is a line of JSON: a task ID, or a header and its stamp, such as `["order", "7"]`. It is stored with its Unix time.
 
@@ -8,6 +8,7 @@ The Ansible modules use this file through a link in plugins/module_utils/formats
 from __future__ import annotations
 
 import json
+import re
 import time
 from collections.abc import Callable, Mapping
 from typing import Any
@@ -16,6 +17,9 @@ from typing import Any
 CREATED_HEADER = "celery_platform_created"
 #: Seconds by which the clocks of a task's sender and a revoke's sender may differ.
 CLOCK_TOLERANCE = 1
+#: Seconds for which a revoked UUID also stops tasks that are sent later, as with Celery's REVOKE_EXPIRES. A UUID names one piece of work.
+UUID_WINDOW = 3 * 3600
+UUID = re.compile(r"[0-9a-f]{8}(-?[0-9a-f]{4}){4}[0-9a-f]{8}", re.IGNORECASE)
 #: Seconds for which a task without CREATED_HEADER and without an ETA is assumed to have waited.
 UNDATED_AGE = 7 * 24 * 3600
 #: Divides a revoke's score in Redis into its time.
@@ -31,7 +35,7 @@ def stamps_of(headers: Mapping[str, Any]) -> list[list[Any]]:
 
 
 def is_revoked(headers: Mapping[str, Any], revokes: Mapping[str, float], encode: Callable[[Any], str] = json.dumps) -> bool:
-    """Return whether a task's ID or one of its stamps was revoked after its work was created. `revokes` has the time of each revoke."""
+    """Return whether a revoke of a task's ID, or of one of its stamps, stops the task. `revokes` has the Unix time of each revoke."""
 
     def is_revoked_since(entry: object, since: float) -> bool:
         try:
@@ -43,7 +47,8 @@ def is_revoked(headers: Mapping[str, Any], revokes: Mapping[str, float], encode:
 
     created = headers.get(CREATED_HEADER)
     if isinstance(created, int | float):
-        id_since = stamp_since = created
+        stamp_since = created
+        id_since = created - UUID_WINDOW if UUID.fullmatch(str(headers.get("id"))) else created
     else:
         # Plain Celery or an earlier release sent the task. An ID is rarely used again, but a stamp may name a customer.
         id_since = 0
