@@ -164,7 +164,10 @@ def test_outcome_that_waits_too_long_becomes_a_dead_letter_for_a_replay(site: Si
 
 REPORTS = """
 import time
+from celery_platform._results import storing
 from shop import app
+
+storing.ERRBACK_WAIT = 0
 
 @app.task(name="report", ignore_result=True)
 def report():
@@ -210,3 +213,114 @@ def test_worker_that_lacks_a_task_passes_its_outcome_on(site: Site, port: int, t
             wait_for("the outcome", lambda: "] ignored" in site.log()[earlier:], why=site.log)
         with site.worker("--without-mingle", "--include=reports"):
             wait_for("the errback", (site.folder / "errbacks").exists, why=site.log)
+
+
+SETTINGS_FOR_ALL = """
+import os, time
+from celery import signals
+from celery_platform._execution import outcome_queue
+
+def note(text):
+    with open("notes", "a") as file:
+        print(text, file=file)
+
+def route(name, *args, **options):
+    note(f"routed {name}")
+
+outcome_queue.HOLD_TIME = 600
+app.conf.task_default_rate_limit = "1/h"
+app.conf.task_annotations = {"*": {"rate_limit": "1/h", "on_success": lambda task, *_: note(f"annotated {task.name}")}}
+app.conf.task_routes = [route]
+signals.before_task_publish.connect(lambda sender, **_: note(f"published {sender}"), weak=False)
+
+@app.task(name="slow", ignore_result=True)
+def slow(number):
+    note(f"slow {number}")
+    while not os.path.exists(f"go-{number}"):
+        time.sleep(0.05)
+
+@app.task(name="part")
+def part():
+    pass
+
+signals.worker_init.connect(lambda **_: vars(slow).update(rate_limit=None) or vars(part).update(rate_limit=None), weak=False)
+"""
+
+
+def taken_outcomes(site: Site) -> int:
+    """Return the number of outcomes that the worker has received, and not postponed again."""
+    lines = [line for line in site.log().splitlines() if "store_outcome[" in line]
+    return sum("] received" in line for line in lines) - sum("] ignored" in line for line in lines)
+
+
+@pytest.mark.parametrize(
+    ("port", "pool"),
+    [
+        ("redis", "prefork"),
+        ("redis", "threads"),
+        ("rabbitmq", "gevent"),
+        *(pytest.param(*case, marks=only_in_test_all) for case in [("rabbitmq", "prefork"), ("rabbitmq", "threads"), ("redis", "gevent")]),
+    ],
+    indirect=["port"],
+)
+def test_outcomes_pass_prefetched_tasks_and_inherit_no_settings(site: Site, port: int, tmp_path: Path, pool: str) -> None:
+    site.write(APPLICATION + SETTINGS_FOR_ALL)
+    app = site.producer()
+    app.backend.on_task_call = lambda *_: None
+    notes, parts = site.folder / "notes", ["first", "second", "third"]
+    notes.touch()
+    with site.worker(f"--pool={pool}", "--prefetch-multiplier=4", "--without-mingle"):
+        for task_id in parts:
+            app.send_task("part", task_id=task_id)
+        for number in range(4):
+            app.send_task("slow", [number])
+        wait_for("the first slow task", lambda: "slow 0" in notes.read_text(), why=site.log)
+        with lasting_redis(port, tmp_path):
+            for number, stored in enumerate([1, len(parts)]):
+                wait_for("the outcomes", lambda stored=stored: taken_outcomes(site) == stored, why=site.log)
+                (site.folder / f"go-{number}").touch()
+                wait_for("the next slow task", lambda number=number: f"slow {number + 1}" in notes.read_text(), why=site.log)
+                assert [app.backend.get_state(task_id) for task_id in parts].count("SUCCESS") == stored, site.log()
+            for number in range(4):
+                (site.folder / f"go-{number}").touch()
+    assert "store_outcome" not in notes.read_text()
+
+
+DECLINES = """
+class Declined(Exception):
+    def __init__(self, order):
+        super().__init__(f"order {order} was declined")
+        self.order = order
+
+@app.task(name="charge")
+def charge():
+    raise Declined(7)
+
+@app.task(name="release", ignore_result=True)
+def release(request, error, traceback):
+    notify.delay(f"{error!r} {error.order} {request.tenant}")
+
+@app.task(name="notify", bind=True, ignore_result=True)
+def notify(self, text):
+    with open("errbacks", "a") as file:
+        print(text, self.request.parent_id, file=file)
+"""
+
+
+@pytest.mark.parametrize("port", ["redis"], indirect=True)
+@pytest.mark.parametrize("limit", [None, 6])
+def test_errback_gets_the_exception_and_the_request_after_an_outage(site: Site, port: int, tmp_path: Path, limit: int | None) -> None:
+    """Without a time limit, the run waits for the backend. With a short limit, its outcome waits in the broker."""
+    site.write(APPLICATION + DECLINES + "from celery_platform._results import storing; storing.ERRBACK_WAIT = 600")
+    app = site.producer()
+    app.backend.on_task_call = lambda *_: None
+    errbacks = site.folder / "errbacks"
+    with site.worker("--without-mingle"):
+        app.send_task("charge", task_id="charge", link_error=app.signature("release"), headers={"tenant": "north"}, time_limit=limit)
+        awaited = "waits in the broker" if limit else "waits for the result backend"
+        wait_for("the failure", lambda: awaited in site.log(), why=site.log)
+        with lasting_redis(port, tmp_path):
+            wait_for("the errback", lambda: errbacks.exists() and errbacks.read_text(), why=site.log)
+
+    assert errbacks.read_text() == "Declined('order 7 was declined') 7 north charge\n"
+    assert ("waits in the broker" in site.log()) == bool(limit)

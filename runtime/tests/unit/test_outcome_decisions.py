@@ -17,7 +17,7 @@ SINCE, DUE = 10, 20
 @pytest.mark.parametrize(
     ("state", "stored", "stored_at", "waited_from", "expected"),
     [
-        # The run's own state, or one of an earlier use of the ID.
+        # The state of an earlier use of the ID.
         ("FAILURE", "SUCCESS", 9, None, Storing.STORE),
         ("RETRY", "FAILURE", 9, None, Storing.STORE),
         ("REVOKED", "SUCCESS", 9, DUE, Storing.STORE),
@@ -43,6 +43,13 @@ SINCE, DUE = 10, 20
 )
 def test_storing(state, stored, stored_at, waited_from, expected):
     assert storing(state, stored, stored_at, SINCE, waited_from) is expected
+
+
+@pytest.mark.parametrize(
+    ("stored_at", "waited_from", "expected"), [(99, None, Storing.STORE), (DUE + 0.5, DUE, Storing.STORE), (DUE + 1, DUE, Storing.NOTIFY)]
+)
+def test_reported_state_is_replaced_unless_the_next_run_has_stored_it(stored_at, waited_from, expected):
+    assert storing("RETRY", "FAILURE", stored_at, SINCE, waited_from, is_own=True) is expected
 
 
 @pytest.mark.parametrize(
@@ -74,27 +81,24 @@ def clock(monkeypatch):
     return now
 
 
-@pytest.mark.parametrize(
-    ("is_redelivered", "sent", "reported", "expected"),
-    [
-        (False, 5.0, "PROGRESS", 100),
-        (False, 5.0, "SUCCESS", 150),
-        (False, 5.0, "FAILURE", 150),
-        (True, 5.0, "PROGRESS", 5),
-        (True, 5.0, "SUCCESS", 150),
-        (True, None, "PROGRESS", 100),
-    ],
-)
-def test_other_runs_begin_after_the_sending_and_after_own_reports(clock, is_redelivered, sent, reported, expected):
+@pytest.mark.parametrize(("is_redelivered", "sent", "expected"), [(False, 5.0, 100), (True, 5.0, 5), (True, None, 100)])
+def test_other_runs_begin_after_the_sending(clock, is_redelivered, sent, expected):
     request = request_of(is_redelivered, sent)
     ordering._record_beginning(SimpleNamespace(request=request), "task")
-    setattr(request, ordering.RETRY_STORED, True)
     clock.value = 150.0
-    ordering.record_own_state("task", reported)
-    clock.value = 200.0
-    ordering.record_own_state("another task", "SUCCESS")
 
     assert ordering.since(request, "FAILURE") == expected
+
+
+def test_run_remembers_the_final_states_that_it_has_reported():
+    request = request_of(False)
+    ordering._record_beginning(SimpleNamespace(request=request), "task")
+    setattr(request, ordering.RETRY_STORED, True)
+    for state in ("SUCCESS", "PROGRESS", "FAILURE", "SUCCESS"):
+        ordering.record_own_state("task", state)
+    ordering.record_own_state("another task", "REVOKED")
+
+    assert ordering.reported_states(request) == ["SUCCESS", "FAILURE"]
     assert not getattr(request, ordering.RETRY_STORED)
 
 

@@ -19,6 +19,7 @@ def reader(monkeypatch):
     consumer.connection.channel().message_to_python = lambda _: mock.Mock(acknowledged=False)
     monkeypatch.setattr(outcome_queue._OutcomeRequest, "postponed_at", -100)
     monkeypatch.setattr(outcome_queue, "store_for", mock.Mock())
+    monkeypatch.setattr(outcome_queue, "prefetched", mock.Mock())
     made = outcome_queue._Reader(consumer)
     made.settings = SimpleNamespace()
     made.start(consumer)
@@ -69,3 +70,18 @@ def test_outcome_is_given_back_unless_it_has_started(reader, monkeypatch, has_st
     reader._advance(HOLD_TIME + 0.1)
 
     assert (reader.batch, prefetched.give_back.called) == ((taken, False) if has_started else ([], True))
+
+
+def test_outcome_is_held_longer_while_no_other_worker_takes_it(reader):
+    outcome_queue.prefetched.withdraw = lambda *_: reader.batch
+    now, held = 0, []
+    for _ in range(6):
+        reader._advance(taken := now)
+        while reader.batch:
+            reader._advance(now := now + 1)
+        held.append(now - taken - 1)
+    assert held == [4, 8, 16, 32, 64, 64]
+
+    reader.channel.basic_get.return_value = None
+    reader._advance(now)
+    assert reader.hold_time == HOLD_TIME

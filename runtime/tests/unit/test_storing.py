@@ -1,6 +1,8 @@
 """Outcomes, errbacks and waiting outcomes, on a result backend in memory that can be made unavailable."""
 
 import json
+import math
+import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
@@ -15,7 +17,7 @@ from kombu.exceptions import OperationalError
 from celery_platform._compat import extensions
 from celery_platform._core.context import assigned
 from celery_platform._core.layout import OUTCOMES
-from celery_platform._results import chords, ordering, retries, storing
+from celery_platform._results import chords, ordering, postponed, retries, storing
 from celery_platform._results.postponed import Outcome
 
 TIMEOUT = 3
@@ -31,7 +33,7 @@ class Backend(CacheBackend):
     is_down = False
 
     def _use(self):
-        if self.is_down:
+        if self.is_down and self.seen.clock < self.seen.back_at:
             self.seen.attempts += 1
             self.seen.clock += TIMEOUT
             raise Unreachable
@@ -50,7 +52,7 @@ class Backend(CacheBackend):
 
 @pytest.fixture
 def seen():
-    return SimpleNamespace(attempts=0, clock=1000.0, counted=[], called=[], sent=[], refusals=0)
+    return SimpleNamespace(attempts=0, clock=1000.0, counted=[], called=[], sent=[], refusals=0, slept=0, back_at=math.inf)
 
 
 @pytest.fixture
@@ -60,6 +62,7 @@ def backend(monkeypatch, seen):
     @app.task(name="inline", shared=False)
     def inline(request, error, traceback, name):
         seen.called.append(name)
+        seen.request, seen.error = request, error
         raise OperationalError("another server is down")
 
     def send_task(name, args=None, *_, **options):
@@ -69,7 +72,17 @@ def backend(monkeypatch, seen):
         seen.sent.append((name, json.loads(json.dumps(args)), getattr(options.get("queue"), "name", None)))
         return app.AsyncResult("sent")
 
+    def publish_internal(_, queue, message):
+        seen.sent.append((message.headers["task"], json.loads(json.dumps(message.body[0])), queue))
+
+    def sleep(seconds):
+        seen.clock += seconds
+        seen.slept += seconds
+
     app.send_task = send_task
+    monkeypatch.setattr(postponed.publishing, "publish_internal", publish_internal)
+    monkeypatch.setattr(storing, "time", SimpleNamespace(time=lambda: time.time() + seen.slept, sleep=sleep))
+    monkeypatch.setattr(retries, "_outage", [0, 0])
     monkeypatch.setattr(retries, "has_lost_database", lambda _, error: isinstance(error, Unreachable))
     monkeypatch.setattr(retries, "time", SimpleNamespace(monotonic=lambda: seen.clock))
     monkeypatch.setattr(retries, "_paused_until", {})
@@ -147,6 +160,114 @@ def test_waiting_outcome_keeps_its_place_in_the_chord_and_has_an_end(backend, se
         backend._store_or_postpone(outcome)
 
 
+class Declined(Exception):
+    def __init__(self, order, connection=None):
+        super().__init__(f"order {order} was declined")
+        self.order, self.connection = order, connection
+
+
+def test_errback_gets_the_real_exception_after_a_failover(backend, seen):
+    backend.is_down, seen.back_at = True, seen.clock + 4 * TIMEOUT
+    error, request = Declined(7), run(errbacks=[backend.app.signature("inline", ["errback"])])
+
+    backend.mark_as_failure("task", error, request=request)
+
+    assert (seen.error, seen.sent, backend.get_state("task")) == (error, [], "FAILURE")
+
+
+def test_failed_runs_wait_only_at_the_start_of_each_outage(backend, seen):
+    def fail():
+        before = seen.slept
+        backend.mark_as_failure("task", KeyError(), request=run(errbacks=[backend.app.signature("inline", ["errback"])]))
+        return seen.slept > before
+
+    backend.is_down = True
+    assert [fail(), fail(), fail()] == [True, False, False]
+    assert len(seen.sent) == 3
+
+    # No attempt shows that the first outage has ended.
+    seen.clock += 3600
+    assert [fail(), fail()] == [True, False]
+
+    backend.is_down = False
+    seen.clock += 3 * TIMEOUT
+    backend.mark_as_done("other", None, run())
+    backend.is_down = True
+    assert fail()
+
+
+@pytest.mark.parametrize(
+    ("mark", "errback"), [("mark_as_failure", None), ("mark_as_failure", "remote"), ("mark_as_retry", "inline"), ("mark_as_done", "inline")]
+)
+def test_other_runs_do_not_wait(backend, seen, mark, errback):
+    backend.is_down = True
+    request = run(errbacks=errback and [backend.app.signature(errback)])
+
+    getattr(backend, mark)("task", None if mark == "mark_as_done" else KeyError(), request=request)
+
+    assert (seen.slept, len(seen.sent)) == (0, 1)
+
+
+def test_failed_run_stops_waiting_well_before_its_time_limit(backend, seen, monkeypatch):
+    monkeypatch.setattr(storing, "ERRBACK_WAIT", 3600)
+    monkeypatch.setattr(storing, "get_current_task", lambda: backend.app.tasks["inline"])
+    monkeypatch.setattr(storing, "_worker", SimpleNamespace(limits=SimpleNamespace(hard_limit=lambda _, hard, soft: hard)))
+    backend.is_down = True
+    request = run(errbacks=[backend.app.signature("inline", ["errback"])], timelimit=[30, None])
+    setattr(request, ordering.BEGAN, time.time() - 20)
+
+    backend.mark_as_failure("task", KeyError(), request=request)
+
+    assert (seen.slept, len(seen.sent)) == (4, 1)
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        Declined(7),
+        json.JSONDecodeError("Expecting value", "{", 1),
+        subprocess.CalledProcessError(returncode=2, cmd="convert"),
+        FileNotFoundError(2, "No such file"),
+    ],
+    ids=repr,
+)
+def test_waiting_outcome_keeps_the_exception_and_the_request(backend, seen, monkeypatch, error):
+    monkeypatch.setattr(storing, "ERRBACK_WAIT", 0)
+    backend.is_down = True
+    request = run(errbacks=[backend.app.signature("inline", ["errback"])], tenant="north", args=[object()])
+    backend.mark_as_failure("task", error, request=request)
+    backend.is_down = False
+    seen.clock += 3 * TIMEOUT
+
+    assert backend._store_or_postpone(Outcome.received(backend, seen.sent[0][1][0]))
+
+    assert (type(seen.error), str(seen.error), vars(seen.error)) == (type(error), str(error), vars(error))
+    assert (seen.request.tenant, seen.request.headers, seen.request.args) == ("north", {"tenant": "north"}, None)
+
+
+def test_attribute_that_cannot_be_serialized_is_none(backend, seen):
+    backend.is_down = True
+    backend.mark_as_failure("task", Declined(7, connection=object()), request=run())
+
+    assert vars(Outcome.received(backend, seen.sent[0][1][0]).value) == {"order": 7, "connection": None}
+
+
+@pytest.mark.parametrize(
+    ("reported", "mark", "expected"), [("SUCCESS", "mark_as_failure", "FAILURE"), ("FAILURE", "mark_as_retry", "RETRY")]
+)
+def test_own_state_is_recognised_although_its_date_is_in_the_future(backend, monkeypatch, reported, mark, expected):
+    monkeypatch.setattr(ordering, "stored_at", lambda *_: time.time() + 3600)
+    stored = []
+    request = run()
+    ordering._record_beginning(SimpleNamespace(request=request), "task")
+    backend.store_result("task", KeyError() if reported == "FAILURE" else None, reported)
+    monkeypatch.setattr(backend, "_store_result", lambda task_id, result, state, *_, **__: stored.append(state))
+
+    getattr(backend, mark)("task", KeyError(), request=request)
+
+    assert stored == [expected]
+
+
 def test_success_of_another_run_is_counted_in_place_of_a_failure(backend, seen):
     request = run(group="header", chord={"task": "body"}, errbacks=[backend.app.signature("inline", ["errback"])])
     backend.store_result("task", "value", "SUCCESS")
@@ -203,10 +324,10 @@ def test_failure_replaces_a_success_that_a_called_task_has_reported(backend, see
                 threads.submit(called).result()
         else:
             called()
-        return getattr(self.request, ordering.SINCE)
+        return ordering.reported_states(self.request)
 
     request = run(errbacks=[app.signature("inline", ["errback"])])
-    setattr(request, ordering.SINCE, caller.apply([True], task_id="task").get())
+    setattr(request, ordering.REPORTED, caller.apply([True], task_id="task").get())
     backend.mark_as_failure("task", KeyError(), request=request)
 
     assert seen.called == ["errback"]

@@ -116,6 +116,27 @@ def limit_publish_time(app: Celery, seconds: float) -> None:
     extensions.extend_sender(app, TrackedSender)
 
 
+def publish_internal(app: Celery, queue_name: str, message: Any) -> None:
+    """Publish a message from `as_task_v2` without the application's routes, publish receivers and options for tasks.
+
+    Raises:
+        OperationalError: if the broker has not accepted it within the publish timeout.
+    """
+    settings = app_routing.settings_of(app)
+    queue = routing.declared_queue(queue_name, settings)
+    policy = publish_policy(settings.publish_timeout) | {"max_retries": None, "errback": writes.check}
+    options = {
+        "exchange": queue.exchange.name if settings.uses_rabbitmq else "",
+        "routing_key": queue_name,
+        "declare": [queue],
+        "serializer": app.conf.task_serializer,
+        "delivery_mode": 2,
+        "mandatory": True,
+    }
+    with writes.Write(settings.publish_timeout), pooled_producer(app) as producer, producer.connection._reraise_as_library_errors():
+        producer.publish(message.body, headers=message.headers, retry=True, retry_policy=policy, **options, **message.properties)
+
+
 def _connect(connection: Any, policy: dict[str, Any], retry: bool) -> None:
     # Even without `retry`, kombu tries to connect for this long.
     timeout = None if retry else connection.transport_options.get("connect_retries_timeout", connection.connect_timeout)

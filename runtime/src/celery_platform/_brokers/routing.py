@@ -126,8 +126,7 @@ class Router:
         if queue in self.broadcasts:
             return route | broadcast.route(queue)
         # The queue is always named: without it, Celery 5.7.0 fails on every countdown with quorum queues.
-        is_unlisted = self._is_direct(queue) or queue == layout.OUTCOMES
-        return self._common | route | {"queue": declared_queue(queue, self.settings) if is_unlisted else queue}
+        return self._common | route | {"queue": declared_queue(queue, self.settings) if self._is_direct(queue) else queue}
 
     def _configured_route(self, name: str) -> Route:
         return next((route for pattern, route in self.settings.routes.items() if fnmatch.fnmatchcase(name, pattern)), Route())

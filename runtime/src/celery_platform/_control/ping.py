@@ -15,6 +15,7 @@ from kombu.exceptions import OperationalError
 
 from celery_platform._brokers.errors import OutcomeUnknown
 from celery_platform._core.constants import PING
+from celery_platform._core.internal_tasks import InternalTask
 from celery_platform._observability import run_summary
 
 #: Seconds between two polls for results.
@@ -50,8 +51,8 @@ class UntestedPing(PingResult):
 def install(app: Celery) -> None:
     """Register the ping task with an application."""
 
-    # The application's own base class could have side effects. Celery's decorator is untyped.
-    @app.task(bind=True, base=Task, name=PING, shared=False, ignore_result=False, typing=False, track_started=False)  # type: ignore[untyped-decorator]
+    # Celery's decorator is untyped.
+    @app.task(bind=True, base=InternalTask, name=PING, shared=False, ignore_result=False, typing=False, track_started=False)  # type: ignore[untyped-decorator]
     def ping(self: Task, *_: object, **__: object) -> str:
         if (countdown := self.request.get(RETRY_HEADER)) and not self.request.retries:
             raise self.retry(countdown=countdown, max_retries=1)

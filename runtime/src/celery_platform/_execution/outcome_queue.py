@@ -2,7 +2,7 @@
 
 Their queue is not one of the worker's task queues, so a pause does not apply to it. While the result backend is unavailable, a worker
 tries one outcome every INTERVAL, however many wait. Once an attempt has succeeded, it takes batches, which one free process can store in a
-row. A worker whose processes stay busy gives its outcomes back.
+row. Outcomes go ahead of the prefetched tasks. A worker whose processes stay busy gives them back, so that an idle worker can take them.
 """
 
 from __future__ import annotations
@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING, Any
 from amqp.exceptions import ChannelError
 from celery import Celery, bootsteps
 from celery.exceptions import Ignore
-from celery.worker import state
 from celery.worker.request import Request
 from kombu.messaging import Consumer as Subscription
 
@@ -44,8 +43,8 @@ logger = logging.getLogger("celery_platform.deliveries")
 INTERVAL = 2
 #: Seconds between two looks at a batch.
 BUSY_INTERVAL = 0.1
-#: Seconds for which a batch waits for a free process.
-HOLD_TIME = 4
+#: Seconds for which a batch waits for a free process. They double while no other worker takes the outcomes that were given back.
+HOLD_TIME, MAX_HOLD_TIME = 4, 64
 BATCH_SIZE = 100
 
 
@@ -78,6 +77,7 @@ class _Reader(bootsteps.StartStopStep):
         self.channel = consumer.connection.channel()
         self.batch: list[Message] = []
         self.taken_at = -math.inf
+        self.hold_time = HOLD_TIME
         #: Whether the latest attempts have succeeded.
         self.is_storing = False
         self._look_after(INTERVAL)
@@ -111,15 +111,19 @@ class _Reader(bootsteps.StartStopStep):
         if any(message.acknowledged for message in self.batch):
             self.is_storing = _OutcomeRequest.postponed_at < self.taken_at
         self.batch = [message for message in self.batch if not message.acknowledged]
-        if self.batch and now - self.taken_at > HOLD_TIME:
+        if self.batch and now - self.taken_at > self.hold_time:
             self._give_back()
+            self.hold_time = min(2 * self.hold_time, MAX_HOLD_TIME)
         elif not self.batch and now - _OutcomeRequest.postponed_at >= INTERVAL:
             self.taken_at = now
             for message in islice(self._messages(), BATCH_SIZE if self.is_storing else 1):
                 self.batch.append(message)
                 message.accept = self.consumer.task_consumer.accept
                 self.consumer.task_consumer.on_message(message)
-            self.is_storing = self.is_storing and bool(self.batch)
+            if self.batch:
+                prefetched.move_to_front(self.consumer, len(self.batch))
+            else:
+                self.is_storing, self.hold_time = False, HOLD_TIME
 
     def _give_back(self) -> None:
         """Return the messages whose tasks have not started."""
@@ -138,16 +142,8 @@ class _Reader(bootsteps.StartStopStep):
 class _PollingReader(_Reader):
     """Polls Redis. A subscription would need a thread and further connections."""
 
-    #: Whether the previous look has found outcomes, and left them to idle workers.
-    has_waited = False
-
     def _messages(self) -> Iterator[Message]:
-        if not self._has_messages():
-            self.has_waited = False
-            return
-        is_full = len(state.reserved_requests) >= self.consumer.pool.limit
-        self.has_waited = is_full and not (self.is_storing or self.has_waited)
-        if not self.has_waited:
+        if self._has_messages():
             yield from super()._messages()
 
     def _has_messages(self) -> bool:

@@ -1,10 +1,12 @@
-"""Takes back the tasks that a worker has received but not started, and returns their messages to the broker."""
+"""Reorders or takes back the tasks that a worker has received but not started, and returns their messages to the broker."""
 
 from __future__ import annotations
 
 import logging
 from collections import deque
 from collections.abc import Callable, Sequence
+from contextlib import suppress
+from queue import Empty
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from celery.concurrency import thread
@@ -34,6 +36,21 @@ class CancellableThreads(thread.TaskPool):
         if isinstance(request := getattr(options.get("accept_callback"), "__self__", None), Request):
             request.cancel_future = result.f.cancel
         return result
+
+
+def move_to_front(consumer: Consumer, count: int) -> None:
+    """Let the `count` tasks that a worker has received last start before the others that wait for its pool."""
+    pool = consumer.pool
+    if isinstance(pool, thread.TaskPool):
+        waiting = pool.executor._work_queue
+        with suppress(Empty):
+            for _ in range(waiting.qsize() - count):
+                waiting.put(waiting.get_nowait())
+    elif pool.is_green:
+        # gevent_pool.py adds this queue.
+        getattr(pool, "waiting", deque()).rotate(count)
+    elif semaphore := consumer.controller.semaphore:
+        semaphore._waiting.rotate(count)
 
 
 def withdraw(consumer: Consumer, selects: Callable[[Message], bool]) -> list[Message]:

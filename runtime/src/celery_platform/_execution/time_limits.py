@@ -82,12 +82,13 @@ class Limits:
         # Celery starts the hard limit's timer only when the soft limit has passed (on_timeout_set in celery/concurrency/asynpool.py).
         return None if soft and hard and (soft > hard or (soft == hard and not task_soft)) else soft, hard
 
+    def hard_limit(self, task: Task, hard: float | None, soft: float | None) -> float | None:
+        """Return the hard limit of a run, given the limits of its message. None means no limit."""
+        return self.resolve(task.name, soft or task.soft_time_limit, hard or task.time_limit)[1]
+
     def longest_running(self) -> float:
         """Return the highest hard limit of the running tasks, or 0 if none has a limit."""
-        limits: list[Any] = []
-        for request in list(state.active_requests):
-            hard, soft = request.time_limits
-            limits.append(self.resolve(request.type, soft or request.task.soft_time_limit, hard or request.task.time_limit)[1])
+        limits: list[Any] = [self.hard_limit(request.task, *request.time_limits) for request in list(state.active_requests)]
         return max((limit for limit in limits if is_number(limit, most=MAX_LIMIT)), default=0)
 
 

@@ -8,6 +8,8 @@ from typing import NamedTuple
 from celery import states
 
 RANKS = {states.FAILURE: 1, states.REVOKED: 1, states.SUCCESS: 2}
+#: Seconds by which a database may round up the time of a state.
+ROUNDING = 0.5
 
 
 class Storing(Enum):
@@ -21,12 +23,15 @@ class Storing(Enum):
     YIELD = auto()
 
 
-def storing(state: str, stored: str, stored_at: float, since: float, waited_from: float | None = None) -> Storing:
+def storing(state: str, stored: str, stored_at: float, since: float, waited_from: float | None = None, is_own: bool = False) -> Storing:
     """Decide on an outcome, given the stored state. All times are Unix times.
 
-    A state from before `since` belongs to the run itself, or to an earlier use of its ID. `waited_from` is the time of an outcome that has
-    waited in the broker: among states of one rank, the newer stays.
+    A state from before `since` belongs to an earlier use of the ID. `waited_from` is the time of an outcome that has waited in the broker:
+    among states of one rank, the newer stays. `is_own` means that the run itself has reported such a state, which its outcome replaces,
+    unless another run has stored it again during the wait.
     """
+    if is_own and (waited_from is None or stored_at <= waited_from + ROUNDING):
+        return Storing.STORE
     rank, stored_rank = RANKS.get(state, 0), RANKS.get(stored, 0)
     if stored_rank > rank and stored_at >= since:
         return Storing.YIELD if stored == states.SUCCESS else Storing.NOTIFY

@@ -30,6 +30,8 @@ logger = logging.getLogger("celery_platform.deliveries")
 
 #: The attribute of a running request with the Unix time from which stored states belong to other runs.
 SINCE = "_celery_platform_since"
+#: The attributes of a running request with the Unix time of its start, and with the final states that the run itself has stored.
+BEGAN, REPORTED = "_celery_platform_began", "_celery_platform_reported"
 #: The attribute of a request whose RETRY state has been stored.
 RETRY_STORED = "_celery_platform_retry_stored"
 #: The requests of this process by ID, for a state that a task reports from a thread of its own.
@@ -48,6 +50,7 @@ def install() -> None:
 
 def _record_beginning(task: Task, task_id: str, **_: object) -> None:
     request = _requests[task_id] = task.request
+    setattr(request, BEGAN, time.time())
     setattr(request, SINCE, _earliest_run(request))
 
 
@@ -70,8 +73,13 @@ def record_own_state(task_id: str, state: str) -> None:
     if request is None:
         return
     setattr(request, RETRY_STORED, False)
-    if state in states.READY_STATES:
-        setattr(request, SINCE, time.time())
+    if state in states.READY_STATES and state not in reported_states(request):
+        setattr(request, REPORTED, [*reported_states(request), state])
+
+
+def reported_states(request: object) -> list[str]:
+    """Return the final states that a request's run has stored for itself."""
+    return getattr(request, REPORTED, [])
 
 
 def _own_request(task_id: str) -> Any:

@@ -3,33 +3,31 @@
 from __future__ import annotations
 
 import base64
+import functools
+import sys
 import time
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from celery import Celery, states
+from celery import Celery, states, uuid
 from celery.app.task import Context
 from celery.backends.base import Backend
 from celery.result import result_from_tuple
-from kombu.entity import Queue
+from kombu import serialization
 from kombu.exceptions import EncodeError
 from kombu.utils.encoding import ensure_bytes
 
+from celery_platform._brokers import publishing
 from celery_platform._core.constants import PING, STORE_OUTCOME
 from celery_platform._core.layout import OUTCOMES
 from celery_platform._results import ordering
-from celery_platform._serialization.keyring import RESULT, bound_to
+from celery_platform._serialization.keyring import RESULT, TASK, bound_to
 
 #: How often workers that lack a task pass its outcome on. A new release may have removed the task from all of them.
 MAX_PASSES = 20
-#: The attributes of a request that result backends, chords and errbacks read.
-REQUEST_FIELDS = (
-    *("id", "task", "argsrepr", "kwargsrepr", "retries", "hostname", "delivery_info", "ignore_result", "periodic_task_name"),
-    *("root_id", "parent_id", "correlation_id", "reply_to", "group", "group_index", "chord", "chain", "errbacks"),
-    *("stamps", "stamped_headers"),
-)
-#: Further attributes, into which a task may have put values that cannot be serialized.
-OPTIONAL_FIELDS = ("args", "kwargs", "headers", "meta")
+#: The attributes of a request without which an outcome would lose its consequences.
+REQUIRED_FIELDS = ("chord", "chain", "errbacks")
 
 
 @dataclass
@@ -72,7 +70,7 @@ class Outcome:
         with bound_to(RESULT, document["id"]):
             value = backend.decode(base64.b64decode(document["value"]))
         if document["state"] in (states.FAILURE, states.RETRY):
-            value = backend.exception_to_python(value)
+            value = _exception_from(backend, value, document.get("attributes"))
         request = None
         if document["request"] is not None:
             request = Context(document["request"])
@@ -82,24 +80,18 @@ class Outcome:
         return cls(document["state"], document["id"], value, request, document["options"], is_late=True, **progress)
 
     def postpone(self, backend: Backend) -> None:
-        """Send the outcome to the back of the queue of outcomes. Raises the errors of `send_task`, and ValueError for a ping's reply."""
+        """Send the outcome to the back of the queue of outcomes. Raises kombu's errors, and ValueError for a ping's reply."""
         if self.state == states.SUCCESS and getattr(self.request, "task", None) == PING:
             raise ValueError("Only the worker that is tested may store its reply")
-        try:
-            self._send(backend, (*REQUEST_FIELDS, *OPTIONAL_FIELDS))
-        except EncodeError:
-            self._send(backend, REQUEST_FIELDS)
-
-    def _send(self, backend: Backend, fields: tuple[str, ...]) -> None:
         with bound_to(RESULT, self.task_id):
             value = backend.encode(backend.encode_result(self.value, self.state))
-        request = None
-        if self.request is not None:
-            request = {name: getattr(self.request, name) for name in fields if hasattr(self.request, name)}
+            attributes = _serializable(backend.app, vars(self.value)) if isinstance(self.value, BaseException) else None
+            request = self.request and _serializable(backend.app, vars(self.request) | {"_children": None}, REQUIRED_FIELDS)
         document = {
             "state": self.state,
             "id": self.task_id,
             "value": base64.b64encode(ensure_bytes(value)).decode(),
+            "attributes": attributes,
             "request": request,
             "children": [child.as_tuple() for child in getattr(self.request, "children", None) or ()],
             "options": self.options,
@@ -111,8 +103,40 @@ class Outcome:
         send(backend.app, document)
 
 
+def _serializable(app: Celery, attributes: Mapping[str, Any], required: Collection[str] = ()) -> dict[str, Any]:
+    """Return attributes with None in place of each value that cannot be serialized. Raises EncodeError for a required value."""
+    kept = dict(attributes)
+    for name, value in attributes.items():
+        try:
+            serialization.dumps(value, serializer=app.conf.task_serializer)
+        except EncodeError:
+            if name in required:
+                raise
+            kept[name] = None
+    return kept
+
+
+def _exception_from(backend: Backend, stored: Any, attributes: Mapping[str, Any] | None) -> Any:
+    """Rebuild an exception. Celery would pass its `args` to the class, which changes or refuses them if it has other parameters."""
+    try:
+        kind = functools.reduce(getattr, stored["exc_type"].split("."), sys.modules[stored["exc_module"]])
+        if attributes is not None and isinstance(kind, type) and issubclass(kind, BaseException):
+            built_in: Any = next(base for base in kind.__mro__ if base.__module__ == "builtins")
+            error = built_in.__new__(kind, *stored["exc_message"])
+            built_in.__init__(error, *stored["exc_message"])
+            vars(error).update(attributes)
+            return error
+    except (AttributeError, LookupError, TypeError):
+        # Celery substitutes a class of the same name for a class that this process lacks.
+        pass
+    return backend.exception_to_python(stored)
+
+
 def send(app: Celery, document: dict[str, Any]) -> None:
-    """Send the message of an outcome. Raises the errors of `send_task`."""
+    """Send the message of an outcome. Raises kombu's errors."""
+    task_id = uuid()
     # Logs and events must not show the task's arguments and result.
     shown = repr((document["id"], document["state"]))
-    app.send_task(STORE_OUTCOME, [document], queue=Queue(OUTCOMES), ignore_result=True, add_to_parent=False, argsrepr=shown)
+    message = app.amqp.as_task_v2(task_id, STORE_OUTCOME, [document], ignore_result=True, argsrepr=shown)
+    with bound_to(TASK, STORE_OUTCOME, task_id):
+        publishing.publish_internal(app, OUTCOMES, message)

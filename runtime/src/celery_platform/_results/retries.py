@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import functools
+import math
+import mmap
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -30,10 +32,15 @@ if TYPE_CHECKING:
 RETRIES = {"always_retry": True, "max_retries": 20, "max_sleep_between_retries_ms": 4000}
 #: The errors of a server that accepts only reads: the SQLSTATE of PostgreSQL, and the error numbers of MySQL and MariaDB.
 READ_ONLY_SQLSTATE, READ_ONLY_NUMBERS = "25006", (1290, 1792, 1836)
+#: Seconds without a failed attempt after which the next failure begins another outage.
+OUTAGE_GAP = 15
 _retries_allowed = ContextVar("result_retries_allowed", default=True)
 _is_attempt = ContextVar("is_result_attempt", default=False)
 #: By the URL of each backend whose latest attempt has failed: the time (time.monotonic) until which this process makes no other.
 _paused_until: dict[str | None, float] = {}
+#: The times (time.monotonic) of the outage's first and latest failed attempt, or 0. The processes of a pool share this memory.
+_outage = memoryview(mmap.mmap(-1, 16)).cast("d")
+FIRST, LATEST = 0, 1
 
 
 def install(app: Celery) -> None:
@@ -71,14 +78,14 @@ def no_retries() -> AbstractContextManager[None]:
 
 
 @contextmanager
-def attempt(backend: Backend) -> Iterator[None]:
+def attempt(backend: Backend, may_pause: bool = True) -> Iterator[None]:
     """Use a backend without waiting for the end of an outage. Failed attempts take at most a quarter of the process's time.
 
     Raises:
-        OperationalError: at once, during the pause after a failed attempt.
+        OperationalError: at once, during the pause after a failed attempt, if `may_pause` is set.
     """
     started = time.monotonic()
-    if started < _paused_until.get(backend.url, 0):
+    if may_pause and started < _paused_until.get(backend.url, 0):
         raise OperationalError("The result backend is unavailable")
     try:
         with assigned(_is_attempt, True):
@@ -88,8 +95,17 @@ def attempt(backend: Backend) -> Iterator[None]:
         if is_outage(backend, error) and not isinstance(error, OperationalError):
             # The first failure may only reveal that the connection is from before a restart.
             _paused_until[backend.url] = started + 4 * (time.monotonic() - started) if backend.url in _paused_until else 0
+            if not _outage[FIRST] or started - _outage[LATEST] > OUTAGE_GAP:
+                _outage[FIRST] = started
+            _outage[LATEST] = time.monotonic()
         raise
-    _paused_until.pop(backend.url, None)
+    if _paused_until.pop(backend.url, None) is not None:
+        _outage[FIRST] = 0
+
+
+def outage_age() -> float:
+    """Return the seconds since this worker noticed the result backend's outage. They are infinite if it knows of none."""
+    return time.monotonic() - _outage[FIRST] if _outage[FIRST] else math.inf
 
 
 def _should_retry(backend: Backend, is_safe_to_retry: Callable[[Exception], bool], error: Exception) -> bool:

@@ -11,11 +11,13 @@ from __future__ import annotations
 
 import copy
 import logging
+import math
 import os
 import sys
 import time
 from contextlib import nullcontext, suppress
 from contextvars import ContextVar
+from functools import partial
 from traceback import walk_tb
 from typing import Any
 
@@ -24,16 +26,18 @@ from celery._state import get_current_task
 from celery.backends.base import Backend
 from celery.canvas import Signature
 from celery.exceptions import BackendStoreError, Ignore, SoftTimeLimitExceeded
+from celery.utils.functional import arity_greater
 from kombu.exceptions import EncodeError
 
 from celery_platform._compat import extensions
 from celery_platform._core import patching
 from celery_platform._core.constants import STORE_OUTCOME
 from celery_platform._core.context import assigned
+from celery_platform._core.internal_tasks import InternalTask
 from celery_platform._results import decisions, ordering, postponed
 from celery_platform._results.decisions import Storing
 from celery_platform._results.postponed import Outcome
-from celery_platform._results.retries import attempt, close_django_connections, has_lost_database, is_outage, no_retries
+from celery_platform._results.retries import attempt, close_django_connections, has_lost_database, is_outage, no_retries, outage_age
 
 logger = logging.getLogger("celery_platform.deliveries")
 
@@ -41,10 +45,12 @@ logger = logging.getLogger("celery_platform.deliveries")
 MAX_WAIT = 86400
 #: Seconds for which a run waits for the result backend if its outcome cannot wait in the broker, for example for its size.
 MAX_WAIT_IN_RUN = 30
-#: Seconds between two attempts while both the result backend and the broker are unavailable.
+#: Seconds of an outage for which a failed run waits, so that its errbacks get the real exception and request after a failover.
+ERRBACK_WAIT = 15
+#: Seconds between two attempts of a run that waits.
 RETRY_INTERVAL = 1
-#: The options of the task that stores outcomes. It runs again if a backend that hangs has kept it until its time limit.
-TASK_OPTIONS = {"ignore_result": True, "acks_late": True, "acks_on_failure_or_timeout": False, "track_started": False}
+#: All options of the task that stores outcomes. It runs again if a backend that hangs has kept it until its time limit.
+TASK_OPTIONS = {"ignore_result": True, "acks_late": True, "acks_on_failure_or_timeout": False, "reject_on_worker_lost": True}
 METHODS = {
     states.SUCCESS: "mark_as_done",
     states.FAILURE: "mark_as_failure",
@@ -53,6 +59,8 @@ METHODS = {
 }
 
 _main_pid: int | None = None
+#: The worker, which _execution/time_limits.py gives the attribute `limits`.
+_worker: Any = None
 #: The outcome that is being stored. The failure of a chord's body, for example, is a part of it.
 _current: ContextVar[Outcome | None] = ContextVar("outcome", default=None)
 
@@ -67,23 +75,32 @@ def install(app: Celery) -> None:
     extensions.add("backend", _StoringBackend)
     signals.worker_init.connect(_claim_process, weak=False)
 
-    # The application's own base class could have side effects. Celery's decorator is untyped.
-    @app.task(base=Task, name=STORE_OUTCOME, shared=False, **TASK_OPTIONS)  # type: ignore[untyped-decorator]
-    def store_outcome(document: dict[str, Any]) -> None:
+    # Celery's decorator is untyped.
+    @app.task(bind=True, base=InternalTask, from_config=(), name=STORE_OUTCOME, shared=False, **TASK_OPTIONS)  # type: ignore[untyped-decorator]
+    def store_outcome(self: Task, document: dict[str, Any]) -> None:
         task = app.tasks.get((document["request"] or {}).get("task"))
-        backend = task.backend if task else app.backend
         if task is None and document.get("passes"):
             # Another worker has the task's errbacks and backend.
             postponed.send(app, document | {"passes": document["passes"] - 1})
-        elif backend._store_or_postpone(Outcome.received(backend, document)):
+        elif _store_received(self, task.backend if task else app.backend, document):
             return
         # _execution/outcome_queue.py then waits before it takes the next outcome.
         raise Ignore
 
 
-def _claim_process(**_: object) -> None:
-    global _main_pid
-    _main_pid = os.getpid()
+def _store_received(carrier: Task, backend: Backend, document: dict[str, Any]) -> bool:
+    """Store an outcome with its run's request as the current one, from which errbacks and bodies take their parent, date and priority."""
+    outcome = Outcome.received(backend, document)
+    carrier.request_stack.push(outcome.request or carrier.request)
+    try:
+        return bool(backend._store_or_postpone(outcome))
+    finally:
+        carrier.request_stack.pop()
+
+
+def _claim_process(sender: object, **_: object) -> None:
+    global _main_pid, _worker
+    _main_pid, _worker = os.getpid(), sender
 
 
 def is_main_process() -> bool:
@@ -156,6 +173,9 @@ class _StoringBackend(extensions.Wrapper):
         """Return whether an outcome was stored, or left in the broker. Raises the backend's error if it is no outage, or neither worked."""
         # The first attempt may only reveal that the connection is from before a restart.
         while (error := self._attempt_outcome(outcome)) and self._attempt_outcome(outcome):
+            if self._waits_for_errbacks(outcome):
+                _wait_in_run(outcome, "the result backend")
+                continue
             waited = time.time() - outcome.due
             if waited > MAX_WAIT:
                 raise error
@@ -164,19 +184,32 @@ class _StoringBackend(extensions.Wrapper):
             except Exception as refusal:
                 if is_main_process() or outcome.state == states.RETRY or (waited > MAX_WAIT_IN_RUN and not is_outage(self, refusal)):
                     raise error from None
-                logger.warning("Task %.200r waits for the result backend or the broker to store its outcome", outcome.task_id)
-                with suppress(SoftTimeLimitExceeded):
-                    time.sleep(RETRY_INTERVAL)
+                _wait_in_run(outcome, "the result backend or the broker")
                 continue
             if not outcome.is_late:
                 logger.warning("The %s state of task %.200r waits in the broker: %s", outcome.state, outcome.task_id, error)
             return False
         return True
 
+    def _waits_for_errbacks(self, outcome: Outcome) -> bool:
+        """Return whether a failed run keeps its outcome for now, because errbacks are to be called with its exception and request."""
+        if outcome.state != states.FAILURE or outcome.is_late or outage_age() >= ERRBACK_WAIT or not is_run(outcome.request):
+            return False
+        if not (outcome.options.get("call_errbacks", True) and any(map(self._is_called_in_process, outcome.request.errbacks or ()))):
+            return False
+        # The other half is for a slow attempt and the errbacks. At the hard time limit, the failure would be replaced.
+        return time.time() + RETRY_INTERVAL < (outcome.due + _deadline_of(outcome.request)) / 2
+
+    def _is_called_in_process(self, errback: Any) -> bool:
+        """Apply the rule of Celery's `_call_task_errbacks`, which sends other errbacks as tasks with only the task's ID."""
+        header = getattr(self.app.tasks.get(errback["task"]), "__header__", None)
+        return header is not None and not isinstance(header, partial) and bool(arity_greater(header, 1))
+
     def _attempt_outcome(self, outcome: Outcome) -> Exception | None:
         """Store an outcome. Return the error of an outage, and raise any other."""
+        may_pause = not self._waits_for_errbacks(outcome)
         try:
-            with attempt(self) if outcome.needs_backend else nullcontext(), assigned(_current, outcome):
+            with attempt(self, may_pause) if outcome.needs_backend else nullcontext(), assigned(_current, outcome):
                 self._store_in_order(outcome)
         except Exception as error:
             if not is_outage(self, error):
@@ -188,7 +221,9 @@ class _StoringBackend(extensions.Wrapper):
         stored, decision = self._competing_state(outcome), Storing.STORE
         if stored:
             waited_from = outcome.due if outcome.is_late else None
-            decision = decisions.storing(outcome.state, stored["status"], ordering.stored_at(self, stored), outcome.since, waited_from)
+            is_own = stored["status"] in ordering.reported_states(outcome.request)
+            stored_at = ordering.stored_at(self, stored)
+            decision = decisions.storing(outcome.state, stored["status"], stored_at, outcome.since, waited_from, is_own)
         if decision is Storing.STORE:
             self._mark_outcome(outcome, outcome.options)
         elif outcome.state == states.RETRY:
@@ -256,6 +291,19 @@ class _StoringBackend(extensions.Wrapper):
             if not (is_main_process() and has_lost_database(self, error)):
                 raise
         return super()._get_task_meta_for(*args, **kwargs)
+
+
+def _deadline_of(request: Any) -> float:
+    """Return the Unix time of a run's hard time limit, which may be infinite."""
+    task = get_current_task()
+    limit = _worker and task and _worker.limits.hard_limit(task, *request.timelimit or (None, None))
+    return float(getattr(request, ordering.BEGAN, 0) + (limit or math.inf))
+
+
+def _wait_in_run(outcome: Outcome, servers: str) -> None:
+    logger.warning("Task %.200r waits for %s to store its outcome", outcome.task_id, servers)
+    with suppress(SoftTimeLimitExceeded):
+        time.sleep(RETRY_INTERVAL)
 
 
 def _is_from_called_task(error: Exception) -> bool:
