@@ -409,6 +409,28 @@ def test_failed_chord_that_is_sent_again_starts_afresh(chord_backend, redis_url)
     assert backend.events == ["failure", ["A", "B"]]
 
 
+@pytest.mark.parametrize("finished_meanwhile", ["", "B", "AB"])
+def test_chord_that_its_errback_sends_again_starts_afresh(chord_backend, redis_url, monkeypatch, finished_meanwhile):
+    backend = chord_backend(f"{redis_url}/1")
+
+    def errback(*_):
+        backend.events.append("failure")
+        backend.apply_chord(("header", []), backend.body)
+        backend.set_chord_size("header", 2)
+        for task_id in finished_meanwhile:
+            finish(backend, task_id)
+
+    monkeypatch.setattr(chords, "fail", errback)
+    backend.set_chord_size("header", 2)
+    finish(backend, "A")
+    finish(backend, "B", "FAILURE")
+    finish(backend, "B")
+    assert len(backend.events) == (2 if "A" in finished_meanwhile else 1)
+
+    finish(backend, "A")
+    assert backend.events == ["failure", ["A", "B"]]
+
+
 def test_running_chord_that_is_sent_again_keeps_its_results(chord_backend, redis_url):
     backend = chord_backend(f"{redis_url}/1")
     backend.set_chord_size("header", 2)

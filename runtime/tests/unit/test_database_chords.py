@@ -3,6 +3,7 @@
 import functools
 import itertools
 import multiprocessing
+import re
 import time
 from contextlib import suppress
 from datetime import timedelta
@@ -13,7 +14,7 @@ from celery.app.task import Context
 from kombu.exceptions import OperationalError
 
 from celery_platform._compat import extensions
-from celery_platform._results import chords, database_chords, storing
+from celery_platform._results import chords, database_chords, ordering, storing
 from celery_platform._results.postponed import Outcome
 
 DAY = 86400
@@ -104,6 +105,75 @@ def test_sending_a_new_chord_only_inserts_its_counter():
         Chord("ab")
 
     assert [query["sql"].split()[0] for query in queries] == ["BEGIN", "INSERT", "COMMIT"]
+
+
+@with_django
+def test_rows_are_changed_by_exact_names_with_queries_that_every_database_accepts():
+    from django.db import connection
+    from django.test.utils import CaptureQueriesContext
+
+    connection.features.supports_ignore_conflicts = False
+    with CaptureQueriesContext(connection) as queries:
+        chord = Chord("abc")
+        chord.finish("a")
+        chord.clean_up_after(days=2)
+        chord.finish("bc", KeyError())
+        chord.finish("bc")
+
+    statements = [query["sql"] for query in queries]
+    changes = [sql for sql in statements if re.match(r'(DELETE FROM|UPDATE) "\w+chordcounter"', sql)]
+    assert changes
+    assert [sql for sql in changes if '"group_id" = ' not in sql or " OR " in sql] == []
+    assert [sql for sql in statements if "IN (SELECT" in sql] == []
+    assert (chord.events, chord.rows.count()) == (["errback", ["A", "B", "C"]], 0)
+
+
+@with_django
+def test_chord_in_a_transaction_is_reported_by_its_sender_and_by_the_worker():
+    from django.db import transaction
+
+    with mock.patch.object(database_chords.logger, "warning") as warning:
+        chord = Chord("ab")
+        chord.rows.all().delete()
+        assert not warning.called
+        with transaction.atomic():
+            chord.send()
+            transaction.set_rollback(True)
+        chord.finish("a")
+
+    sender, worker = (call.args[0] % call.args[1:] for call in warning.call_args_list)
+    assert re.search("'header'.*transaction.on_commit", sender)
+    assert "no ChordCounter for chord 'header'" in worker
+
+
+@with_django
+def test_body_is_sent_once_and_outside_a_transaction():
+    """A body that is a chord inserts a counter, which its tasks must see."""
+    from django.db import connection
+
+    chord = Chord("ab")
+
+    def send_task(*_, **__):
+        chord.events.append(connection.in_atomic_block)
+        # A repeated run ends at the same moment.
+        chord.finish("a")
+
+    chord.backend.app.send_task = send_task
+    chord.finish("ab")
+    assert (chord.events, chord.rows.count()) == ([False], 0)
+
+
+@with_django
+def test_replay_of_a_task_that_ignores_its_result_completes_the_chord():
+    for store_result, reported in itertools.product([False, True], [[], ["SUCCESS"]]):
+        chord = Chord("ab")
+        chord.finish("a", KeyError())
+        chord.finish("b")
+        request = Context(id="a", group="header", chord=chord.body, ignore_result=store_result, **{ordering.REPORTED: reported})
+        if reported:
+            chord.backend.store_result("a", "reported", "SUCCESS")
+        chord.backend.mark_as_done("a", "returned", request, store_result)
+        assert (chord.events, chord.rows.count()) == (["errback", ["reported" if reported else "returned", "B"]], 0)
 
 
 @with_django

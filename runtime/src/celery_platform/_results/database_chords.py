@@ -5,12 +5,16 @@ says when to look at the tasks' states, and exists until the chord has completed
 whose count is the hour of their creation:
 
 - A finished task of a running chord has a row with its ID. The clean-up keeps its result, and a missing result is known to be lost.
+  A further row of this kind holds the ID of the task that sends the body.
 - A failed chord has a row instead. It holds the ID of the task that reports the failure, until that is done.
+
+Rows are changed only by their exact names. For any other condition, MySQL may lock the rows of other chords, and then deadlocks.
 """
 
 from __future__ import annotations
 
 import copy
+import logging
 import time
 import uuid
 from collections.abc import Callable
@@ -25,8 +29,10 @@ from celery.result import GroupResult
 
 from celery_platform._compat import extensions
 from celery_platform._legacy import failed_chords
-from celery_platform._results import chords
+from celery_platform._results import chords, ordering
 from celery_platform._results.decisions import Header, Step, chord_step
+
+logger = logging.getLogger("celery_platform.chords")
 
 DJANGO_MODULE = "django_celery_results.backends.database"
 #: These follow the header's ID in the names of the rows.
@@ -70,6 +76,9 @@ class _DatabaseChords(extensions.Wrapper):
         from django.db import IntegrityError, transaction
 
         group_id, rows = header_result_args[0], self._chord_rows
+        if not transaction.get_autocommit(rows.db):
+            text = "Chord %r is sent in a transaction, and never ends if a task finishes before the commit. Use transaction.on_commit"
+            logger.warning(text, group_id)
         # Django would count a nested group as one task.
         sized = copy.copy(body)
         sized["chord_size"] = len(list(chords.members_of(self.app.GroupResult(*header_result_args))))
@@ -87,6 +96,8 @@ class _DatabaseChords(extensions.Wrapper):
 
     def mark_as_done(self, task_id: str, result: Any, request: Any = None, store_result: bool = True, *args: Any, **options: Any) -> Any:
         if not store_result or getattr(request, "ignore_result", False):
+            if self._replaces_failure(request):
+                self.store_result(task_id, result, states.SUCCESS, request=request)
             self._drop_stale_state(task_id, request, keep=states.READY_STATES)
         return super().mark_as_done(task_id, result, request, store_result, *args, **options)
 
@@ -99,6 +110,12 @@ class _DatabaseChords(extensions.Wrapper):
         if not options.get("store_result", True):
             self._drop_stale_state(task_id, request, keep=states.PROPAGATE_STATES)
         return super().mark_as_revoked(task_id, reason, request, *args, **options)
+
+    def _replaces_failure(self, request: Any) -> bool:
+        """Return whether a success belongs to a failed chord, which waits for its state although the task ignores its result."""
+        if not (getattr(request, "chord", None) and request.group and self._counts_with_django) or ordering.reported_states(request):
+            return False
+        return bool(self._chord_rows.filter(group_id=request.group + FAILED).exists())
 
     def _drop_stale_state(self, task_id: str, request: Any, keep: frozenset[str]) -> None:
         """Delete the row of a header task whose outcome is not stored, unless it has one of the states in `keep`.
@@ -114,9 +131,9 @@ class _DatabaseChords(extensions.Wrapper):
         from django.db import transaction
 
         with transaction.atomic(using=self._chord_rows.db):
-            report = self._look_at_header(request) if self._count_run(request) else None
-        # Errbacks are the application's code, and must not run in that transaction.
-        return report and report()
+            end = self._look_at_header(request) if self._count_run(request) else None
+        # Errbacks are the application's code, and a body that is a chord needs its own counter committed before its tasks run.
+        return end and end()
 
     def _count_run(self, request: Context) -> bool:
         """Count a run, and return whether it may be the last. The counter stays locked until the transaction ends, also in SQLite."""
@@ -127,14 +144,22 @@ class _DatabaseChords(extensions.Wrapper):
         is_last = not counter.filter(count__gt=1).update(count=F("count") - 1)
         if is_last and not counter.update(count=1):
             if not failed_chords.reopen(self, rows, request.group):
+                text = "Task %.200r finds no ChordCounter for chord %r. The chord has ended already, or its sender has not committed it"
+                logger.warning(text, request.id, request.group)
                 return False
             self._record_failure(request.group)
-        name = request.group + FINISHED + uuid.uuid5(uuid.NAMESPACE_OID, request.id).hex
-        rows.bulk_create([rows.model(group_id=name, sub_tasks=request.id, count=_hour())], ignore_conflicts=True)
+        self._claim(request.group + FINISHED + uuid.uuid5(uuid.NAMESPACE_OID, request.id).hex, request.id)
         return is_last
 
+    def _claim(self, name: str, task_id: str) -> bool:
+        """Create a row for a task unless the row exists, and return whether it is that task's. The chord's counter must be locked."""
+        holder = self._chord_rows.filter(group_id=name).values_list("sub_tasks", flat=True).first()
+        if holder is None:
+            self._chord_rows.create(group_id=name, sub_tasks=task_id, count=_hour())
+        return holder in (None, task_id)
+
     def _look_at_header(self, request: Context) -> Callable[[], None] | None:
-        """Send the body, or record why it must wait. Return a function that reports a failure, if there is one to report."""
+        """Record how far a chord is. Return a function that sends the body or reports a failure, if this task must do either."""
         rows = self._chord_rows
         counter = rows.filter(group_id=request.group)
         header = counter.get().group_result(app=self.app)
@@ -151,12 +176,17 @@ class _DatabaseChords(extensions.Wrapper):
             # No errback runs, and the lock keeps a simultaneous replay from storing a second letter.
             self._report_loss(request, has_failed)
         elif step is Step.SEND:
-            self._delete_chord(request.group)
-            chords.send_body(self, request, partial(chords.joined, self, header), has_failed)
+            # If this process dies, the task's next run has the claim.
+            if self._claim(request.group + FINISHED + "body", request.id):
+                return partial(self._send_body, request, header, has_failed)
         elif not reporter:
             # After the failure, each failed task is awaited again.
             counter.update(count=tally.unfinished + (tally.failed if has_failed else 0))
         return None
+
+    def _send_body(self, request: Context, header: GroupResult, has_failed: bool) -> None:
+        chords.send_body(self, request, partial(chords.joined, self, header), has_failed)
+        self._delete_chord(request.group)
 
     def _report_failure(self, request: Context, culprit: str) -> None:
         chords.fail(self, request, ChordError(f"Dependency {culprit} raised {self.get_result(culprit)!r}"))
@@ -180,11 +210,22 @@ class _DatabaseChords(extensions.Wrapper):
         return self._chord_rows.filter(group_id__startswith=group_id + FINISHED)
 
     def _record_failure(self, group_id: str, reporter: str = "") -> None:
-        self._chord_rows.get_or_create(group_id=group_id + FAILED, defaults={"sub_tasks": reporter, "count": _hour()})
-        self._finished_rows(group_id).delete()
+        self._claim(group_id + FAILED, reporter)
+        self._delete_rows(self._finished_rows(group_id))
 
     def _delete_chord(self, group_id: str) -> None:
-        (self._chord_rows.filter(group_id__in=[group_id, group_id + FAILED]) | self._finished_rows(group_id)).delete()
+        from django.db import transaction
+
+        rows = self._chord_rows
+        with transaction.atomic(using=rows.db):
+            # The counter comes first, because it is the chord's lock.
+            rows.filter(group_id=group_id).delete()
+            self._delete_rows(rows.filter(group_id=group_id + FAILED))
+            self._delete_rows(self._finished_rows(group_id))
+
+    def _delete_rows(self, selected: Any) -> None:
+        for name in selected.values_list("group_id", flat=True):
+            self._chord_rows.filter(group_id=name).delete()
 
     def cleanup(self) -> None:
         """Delete the expired results, except those that a running chord needs, and the chords that no task can reach any more."""
@@ -195,12 +236,14 @@ class _DatabaseChords(extensions.Wrapper):
         finishes = self._chord_rows.filter(group_id__contains=FINISHED)
         waiting, replay = chords.waiting_time(self) or time.time(), chords.replay_time(self)
         for group_id in _chords_of(failures) & _chords_of(finishes):
-            self._finished_rows(group_id).delete()
+            self._delete_rows(self._finished_rows(group_id))
         for group_id in _chords_of(failures.filter(count__lt=_hour(replay)) | finishes.filter(count__lt=_hour(waiting + replay))):
             self._delete_chord(group_id)
-        needed = finishes.filter(count__gte=_hour(waiting))
-        if not (self.expires and needed.exists()):
+        # Not a subquery, because Oracle cannot compare a text column.
+        needed = set(finishes.filter(count__gte=_hour(waiting)).values_list("sub_tasks", flat=True))
+        if not (self.expires and needed):
             super().cleanup()
             return
-        _table(self.TaskModel).get_all_expired(self.expires).exclude(task_id__in=needed.values("sub_tasks")).delete()
+        expired = _table(self.TaskModel).get_all_expired(self.expires)
+        expired.exclude(task_id__in=needed.intersection(expired.values_list("task_id", flat=True).iterator())).delete()
         _table(self.GroupModel).delete_expired(self.expires)

@@ -87,9 +87,14 @@ class ChordBackend(RedisBackend):
 
     def _forget_ended_chord(self, keys: _Keys) -> None:
         """Let a chord that is frozen, or has a fixed ID, be sent again. The results that a failed chord keeps must not count for it."""
-        if bytes_to_str(self.client.get(keys.claim)) == "failed":
-            self.client.delete(keys.results, keys.added, keys.size, keys.counted, keys.failures)
+        claim = self._claim_of(keys)
+        # An errback may send the chord again before the claim says "failed".
+        if claim == "failed" or (claim.startswith("claimed") and self.client.exists(keys.failures)):
+            self.client.delete(keys.results, keys.added, keys.size, keys.counted, keys.failures, keys.first_finish)
         self.client.delete(keys.claim)
+
+    def _claim_of(self, keys: _Keys) -> str:
+        return str(bytes_to_str(self.client.get(keys.claim) or ""))
 
     @task_signals.propagating
     def set_chord_size(self, group_id: str, chord_size: int) -> None:
@@ -125,8 +130,9 @@ class ChordBackend(RedisBackend):
         step = chord_step(Header(failed=number, lost=status == "lost"), has_failed)
         if step is Step.FAIL:
             self._fail_chord(keys, request)
-            # A replay may have replaced the failures while this task had the claim.
-            self.on_chord_part_return(request, state, result)
+            if self._keep_for_replays(keys):
+                # A replay may have replaced the failures while this task had the claim.
+                self.on_chord_part_return(request, state, result)
             return
         if status == "surplus":
             chords.abandon(self, request, False, f"chord {request.group} has more results than header tasks")
@@ -160,13 +166,18 @@ class ChordBackend(RedisBackend):
             if is_outage(self, error):
                 raise
             chords.fail(self, request, ChordError(f"Join error: {error!r}"))
+
+    def _keep_for_replays(self, keys: _Keys) -> bool:
+        """Record the failure of a claimed chord. Return False if the chord has been sent again, which deletes the claim."""
+        if not (self._claim_of(keys).startswith("claimed") and self.client.set(keys.claim, "failed", ex=chords.replay_time(self), xx=True)):
+            return False
         with self.client.pipeline() as pipe:
-            pipe.set(keys.claim, "failed", ex=chords.replay_time(self))
             pipe.delete(keys.first_finish)
             if self.expires:
                 for key in (keys.results, keys.added, keys.size, keys.counted, keys.failures, keys.header):
                     pipe.expire(key, self.expires)
             pipe.execute()
+        return True
 
     def _abandon_if_lost(self, keys: _Keys, request: Context, first_finish: int) -> None:
         """End a chord without a size, unless it may still be being sent."""
