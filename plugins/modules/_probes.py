@@ -49,6 +49,8 @@ def implementation(name: str) -> ModuleType:
         from ..module_utils.probes import ownership as probe
     elif name == "unit_order":
         from ..module_utils.probes import unit_order as probe
+    elif name == "cache_url":
+        from ..module_utils.probes import cache_url as probe
     elif name == "certificate_check":
         from ..module_utils.probes import certificate as probe
     elif name == "pki_foreign_files":

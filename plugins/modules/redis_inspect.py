@@ -21,7 +21,7 @@ options:
   keep_default_login: {description: Whether the old password of C(default) stays valid after a takeover., type: bool, default: true}
   maxmemory: {description: "The memory limit, as redis.conf writes sizes.", type: str, default: "0"}
   replicated: {description: Whether the inventory has several Redis hosts., type: bool, default: false}
-  cache: {description: "The cache that the inventory asks for: service, port, config, acl.", type: dict}
+  cache: {description: "The cache that the inventory asks for: service, port, config, acl, owners, databases.", type: dict}
 extends_documentation_fragment: celery_platform.stack.redis_server
 author: Celery Platform
 """

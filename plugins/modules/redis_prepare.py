@@ -10,6 +10,7 @@ description:
   - Starts the installed server with the new configuration in a temporary directory, without a network port. If that fails, nothing is
     changed.
   - Writes the ACL file with the inventory's users and all users that no role created. Deletes managed users that have left the inventory.
+  - Applies the users to a running cache, and empties the databases that change their owner.
   - Before a takeover, writes all data into the append-only file, which is the only file that the new configuration loads.
 options:
   settings: {description: The text of the new configuration., type: str, required: true}
@@ -21,6 +22,7 @@ options:
   state: {description: The file in which the server stores who the master is., type: path}
   master_name: {description: "For a Sentinel, the name of the master.", type: str}
   keep_default_login: {description: Keep accepting the password that C(default) had before a takeover., type: bool, default: true}
+  owners: {description: "For the cache, the applications that own a database.", type: list, elements: str}
 extends_documentation_fragment: celery_platform.stack.redis_server
 author: Celery Platform
 """
@@ -44,6 +46,7 @@ from ansible.module_utils.basic import AnsibleModule
 from ..module_utils.host import safe_paths
 from ..module_utils.host.systemd_units import Systemd
 from ..module_utils.host.unlogged_module import UnloggedModule
+from ..module_utils.redis import cache_owners
 from ..module_utils.redis.acl import Record, Users, divide, generated, is_own, live_users, parse_users, render, users_in
 from ..module_utils.redis.client import SERVER, Client, RedisError, aof_manifest, configuration, connect, settings_of, words_of, write_file
 from ..module_utils.redis.health import LOCKED_OUT, Health, as_configured, degradation, diagnose
@@ -137,6 +140,9 @@ class Preparation:
         if self.arguments["base_copy"] and self.existing.has_user_directives:
             self.write(self.arguments["base_copy"], COPY_HEADER.format(self.arguments["base"]) + "\n".join([*self.existing.lines(), ""]))
         self.store_users(text, set(wanted), managed - set(wanted), others)
+        if self.arguments.get("owners") is not None and self.client and live and not self.check:
+            before = {name: rules for name, rules in live.items() if name in managed}
+            cache_owners.apply_users(self.client, before, wanted, self.arguments["owners"])
         for warning in warnings:
             self.module.warn(warning)
 
@@ -312,6 +318,7 @@ ARGUMENTS: dict[str, Any] = {
     "state": {"type": "path"},
     "master_name": {"type": "str"},
     "keep_default_login": {"type": "bool", "default": True},
+    "owners": {"type": "list", "elements": "str"},
 }
 
 

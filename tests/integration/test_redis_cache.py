@@ -114,5 +114,5 @@ def test_several_hosts_share_the_cache_of_the_first_redis_host(tmp_path):
 
     assert [inventory.value("__redis.has_cache", host) for host in groups["redis"]] == [True, False]
     assert inventory.value("__redis.cache_users | map(attribute='name')", "data1") == ["orders", "orders-producer"]
-    assert inventory.value("site_app_secret_environment.CACHE_URL").startswith(f"rediss://orders:{SECRET[::-1]}@127.0.0.2:6380/0?ssl_ca")
-    assert "rediss://orders-producer:a%2Fb@127.0.0.2:6380/0?" in inventory.render("celery_producer/templates/secret.env.j2", "web")
+    assert inventory.value("site_app_secret_environment.CACHE_URL").startswith(f"rediss://orders:{SECRET[::-1]}@127.0.0.2:6380/3?ssl_ca")
+    assert "rediss://orders-producer:a%2Fb@127.0.0.2:6380/3?" in inventory.render("celery_producer/templates/secret.env.j2", "web")

@@ -108,6 +108,24 @@ def test_it_is_measured_apart_from_the_other(node: Node, cache: redis.Redis) -> 
 
 
 @only_in_test_all
+def test_application_gets_its_database_without_a_restart(node: Node, cache: redis.Redis) -> None:
+    cache.set("shop-cache:a", 1)
+    pid = node.show(UNIT, "MainPID")
+    role = "molecule/combined/redis.yml"
+
+    node.converge("-e", json.dumps({"celery_app_cache_url_variables": ["CACHE_URL"], "celery_app_cache_database": 3}), playbook=role)
+    try:
+        assert client(node, "orders", "vault_celery_app_redis_password").select(3)
+        with pytest.raises(redis.exceptions.NoPermissionError):
+            client(node, "shop-cache", "vault_shop_cache_redis_password").select(3)
+    finally:
+        node.converge(playbook=role)
+
+    assert node.show(UNIT, "MainPID") == pid
+    assert client(node, "shop-cache", "vault_shop_cache_redis_password").get("shop-cache:a") == "1"
+
+
+@only_in_test_all
 def test_it_goes_when_the_inventory_has_none_and_comes_back(node: Node) -> None:
     pid = node.show(SERVICE, "MainPID")
     role = "molecule/combined/redis.yml"

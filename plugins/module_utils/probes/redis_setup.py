@@ -14,6 +14,7 @@ from ansible.module_utils.basic import AnsibleModule
 
 from ..host import systemctl
 from ..host.ownership import is_managed
+from ..redis import cache_owners
 from ..redis.acl import Record, is_own, live_users
 from ..redis.client import SERVER, Client, RedisError, aof_manifest, configuration, connect, plain, settings_of
 from ..redis.health import as_configured
@@ -166,7 +167,7 @@ def takeover_effects(arguments: dict[str, Any], existing: Existing) -> dict[str,
 
 
 def change_effects(module: AnsibleModule) -> dict[str, list[Any]]:
-    """Return the effects of the inventory's port, addresses and TLS on the clients of the deployed Redis and its cache."""
+    """Return the effects of the inventory's port, addresses, TLS and databases on the clients of the deployed Redis and its cache."""
     arguments, cache = module.params, module.params["cache"]
     servers = [("Redis", arguments["server"], arguments["config"], "redis_port")]
     if cache:
@@ -180,6 +181,9 @@ def change_effects(module: AnsibleModule) -> dict[str, list[Any]]:
             client = connect(as_configured(server, present) | {"address": WILDCARDS.get(first, first), "accept_expired": True})
             preview = Preview(client, listener, arguments["own_users"])
             report, refusals = list(preview.report()), preview.refusals()
+            if variable == "redis_cache_port":
+                misplaced = list(cache_owners.refusals(client, live_users(client), cache["owners"], cache["databases"]))
+                report, refusals = report + misplaced, refusals + misplaced
         except (OSError, RedisError) as error:
             # A run must still be able to repair a faulty server, as long as the listener stays.
             reasons = listener.possible_lockouts(present)

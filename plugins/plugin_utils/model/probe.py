@@ -92,6 +92,10 @@ class Probe(Section):
     order_cycles = found(list[str], "order.cycles")
     producer_cycles = found(list[str], "producer_order.cycles")
 
+    # cache_url
+    cache_databases = found(list[int], "cache_url.databases")
+    producer_cache_databases = found(list[int], "producer_cache_url.databases")
+
     # certificate_check and pki_foreign_files
     certificate_problems = found(dict[str, str], "certificate.problems")
     client_certificate_problems = found(dict[str, str], "certificate.client.problems")

@@ -11,7 +11,7 @@ from typing import Any
 from ...module_utils.host.deployment_record import MARKER
 from ..foreign_variables import reserved_redis_settings
 from ..syntax.addresses import endpoint, endpoints, local_address
-from . import redis_acl
+from . import cache_databases, redis_acl
 from .accounts import Account, Login, Secret, merged, of_purpose
 from .inputs import Port, unique
 from .network import Flow
@@ -278,10 +278,15 @@ class Redis(Section):
 
     def _with_grants(self, users: list[Login], in_cache: bool) -> list[Login]:
         queues = {application.name: application.queues for application in self.model.site.applications}
-        return [user | {"grants": redis_acl.grants(user, self.users, queues, in_cache, self._extras(user))} for user in users]
+        extras = self._cache_extras if in_cache else self._extras
+        return [user | {"grants": redis_acl.grants(user, self.users, queues, in_cache, extras(user))} for user in users]
+
+    def _cache_extras(self, user: Login) -> list[str]:
+        databases = self.cache_databases_by_user.get(user["name"])
+        return [redis_acl.confined_to(databases)] if databases else []
 
     def _extras(self, user: Login) -> list[str]:
-        if not user.get("application"):
+        if user.get("purpose") != "producer" or not user.get("application"):
             return []
         extras = redis_acl.PRODUCER_EXTRAS.items()
         return [rule for variable, rule in extras if self.model.site.application_flag(user["application"], variable)]
@@ -360,6 +365,23 @@ class Redis(Section):
         site = self.model.site
         return [one.name for one in site.applications if site.application_setting(one.name, "celery_app_cache_url_variables")]
 
+    def cache_database_of(self, application: str) -> int:
+        """Return an application's database in the cache."""
+        return cache_databases.database_of(application, self.model.site.application_setting(application, "celery_app_cache_database"))
+
+    @derived
+    def cache_owners(self) -> dict[str, int]:
+        """The database of each application that receives the cache's URL."""
+        return {name: self.cache_database_of(name) for name in self.cached_applications}
+
+    @derived
+    def cache_conflicts(self) -> list[str]:
+        return list(cache_databases.conflicts(self.cache_owners))
+
+    @derived
+    def unowned_cache_databases(self) -> list[int]:
+        return cache_databases.unowned(self.cache_owners)
+
     @derived
     def cache_hosts(self) -> list[str]:
         """The hosts that set a size for the cache; otherwise the first, if an application needs a cache."""
@@ -393,10 +415,22 @@ class Redis(Section):
         return [self.cache_config, self.cache_acl, f"{self.cache_acl}.celery-platform.json"]
 
     @derived
+    def application_cache_users(self) -> list[Login]:
+        """Workers and producers log in to the cache as they do to the broker, so a rotation covers both instances."""
+        users = [user for user in of_purpose(self.users, "application", "producer") if user.get("application") in self.cached_applications]
+        return [user | {"purpose": "cache", "prefix": ""} for user in users]
+
+    @derived
     def cache_users(self) -> list[Login]:
-        # The workers and producers of these applications log in as they do to the broker, so a rotation covers both instances.
-        shared = [user for user in of_purpose(self.users, "application", "producer") if user.get("application") in self.cached_applications]
-        return of_purpose(self.users, "cache", "exporter", "operator") + [user | {"purpose": "cache", "prefix": ""} for user in shared]
+        return of_purpose(self.users, "cache", "exporter", "operator") + self.application_cache_users
+
+    @derived
+    def cache_databases_by_user(self) -> dict[str, list[int]]:
+        """The databases that each user may select. A user of `redis_users` is confined only if an application has a private database."""
+        databases = {user["name"]: [self.cache_owners[user["application"]]] for user in self.application_cache_users}
+        if len(self.unowned_cache_databases) < len(cache_databases.DATABASES):
+            databases |= {user["name"]: self.unowned_cache_databases for user in of_purpose(self.users, "cache")}
+        return databases
 
     @derived
     def cache_acl_users(self) -> list[Login]:
@@ -405,6 +439,20 @@ class Redis(Section):
     @derived
     def cache_server(self) -> LocalServer:
         return replace(self.server, port=self.settings.port("redis_cache_port"), service=self.cache_service)
+
+    @derived
+    def inspected_cache(self) -> dict[str, Any]:
+        """The option `cache` of the module redis_inspect; empty if this host has no cache."""
+        if not self.has_cache:
+            return {}
+        return {
+            "service": self.cache_service,
+            "port": self.settings.number("redis_cache_port"),
+            "config": self.cache_config,
+            "acl": self.cache_acl,
+            "owners": self.cache_owners,
+            "databases": self.cache_databases_by_user,
+        }
 
     # Backups
 

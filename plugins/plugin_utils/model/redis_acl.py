@@ -108,6 +108,14 @@ CACHE_RULES = RULES | {"cache": f"{RULES['cache']} +flushdb"}
 WHOLE_CACHE = "allkeys allchannels +scan +keys +randomkey +dbsize +sort +flushall"
 
 
+def confined_to(databases: Iterable[int]) -> str:
+    """Return the rule that keeps a cache user out of all other databases except 0, in which every connection starts.
+
+    Redis also checks the SELECT of a script. SWAPDB and MIGRATE are in @dangerous, and functions belong to the whole instance.
+    """
+    return " ".join(["-flushall -move -copy -function -select", *(f"+select|{number}" for number in databases)])
+
+
 @dataclass(frozen=True)
 class Scope:
     """The data of one application that a user may access."""
@@ -160,7 +168,7 @@ def grants(
 ) -> list[Grant]:
     """Return a user's rules for the main instance, or for the cache instance.
 
-    `extras` are further rules for a producer. The other arguments are those of `scopes`.
+    `extras` are further rules, which come last. The other arguments are those of `scopes`.
     """
     purpose = user.get("purpose") or "application"
     if purpose == "application":
@@ -168,8 +176,7 @@ def grants(
     rule, found = (CACHE_RULES if in_cache else RULES)[purpose], []
     if in_cache and purpose == "cache" and user.get("prefix") == "":
         rule += f" {WHOLE_CACHE}"
-    if purpose == "producer":
-        rule = " ".join([rule, *extras])
+    rule = " ".join([rule, *extras])
     for scope in scopes(user, users, queues):
         found.append(Grant(scope.prefix, scope.database, [*scope.queues, DIRECT_QUEUES], rule))
         # A second reset would revoke the first application's keys and channels.

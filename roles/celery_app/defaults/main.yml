@@ -166,6 +166,9 @@ celery_app_broker_url_variables: []
 # Names of environment variables, such as `REDIS_URL`, that receive the URL of the cache instance of Redis, also on producers. The instance
 # is started if no host has one. It evicts keys when it is full, and loses them when it restarts.
 celery_app_cache_url_variables: []
+# The application's database in the cache instance, from 1 to 15. Defaults to a number from 2 to 15 that follows from `celery_app_name`. Set
+# it if two applications get the same number. 0 is allowed while no other application uses the cache.
+celery_app_cache_database:
 # Whether each host must connect to the application's database before a deploy migrates or switches anything.
 celery_app_check_database: false
 # Configuration files of the application. They may contain secrets, because only its services and `celery-exec` can read them, in

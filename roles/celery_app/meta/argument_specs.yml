@@ -333,6 +333,11 @@ argument_specs:
         type: list
         elements: str
         default: []
+      celery_app_cache_database:
+        description: >-
+          The application's database in the cache instance, from 1 to 15. Defaults to a number from 2 to 15 that follows from
+          C(celery_app_name). Set it if two applications get the same number. 0 is allowed while no other application uses the cache.
+        type: int
       celery_app_check_database:
         description: Whether each host must connect to the application's database before a deploy migrates or switches anything.
         type: bool

@@ -24,6 +24,13 @@ probes:
       after: "{{ celery_app_after }}"
       # The target is ordered after the services that it wants.
       services: ["{{ __celery_app.units }}-worker@*.service", "{{ __celery_app.units }}-beat.service", multi-user.target]
+  - name: cache_url
+    module: cache_url
+    when: celery_app_cache_url_variables | length > 0
+    arguments:
+      files: ["{{ __celery_app.etc }}/current/secret.env", "{{ __celery_app.etc }}/current/credentials/environment"]
+      variables: "{{ celery_app_cache_url_variables }}"
+      user: "{{ celery_app_name }}"
 runtime_settings: [site_runtime_defaults, celery_app_settings, site_runtime_settings, __celery_app.connection]
 runtime_secrets: __celery_app.secrets
 environments: [celery_app_build_environment, celery_app_environment, celery_app_secret_environment]

@@ -20,6 +20,13 @@ probes:
     arguments:
       after: "{{ __celery_producer.after }}"
       services: "{{ celery_producer_units + ['multi-user.target'] if celery_producer_units else [] }}"
+  - name: producer_cache_url
+    module: cache_url
+    when: celery_app_cache_url_variables | length > 0
+    arguments:
+      files: ["{{ __celery_producer.etc }}/secret.env"]
+      variables: "{{ celery_app_cache_url_variables }}"
+      user: "{{ celery_producer_user }}"
 rules:
   - variable: celery_app_after
     found: celery_app_after | celery_platform.stack.invalid_unit_names

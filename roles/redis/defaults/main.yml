@@ -61,7 +61,8 @@ redis_cache_port: 6380
 redis_disk_reserve_mb: 64
 # Whether the user `default` keeps its existing password after a takeover, so that existing clients can still log in.
 redis_keep_default_login: true
-# Whether to change the port, addresses or TLS of a running Redis although that locks out your own clients. Set this on the command line.
+# Whether to change the port, addresses or TLS of a running Redis, or an application's database in the cache, although your own clients
+# cannot follow. Set this on the command line.
 redis_allow_lockout: false
 # Additional systemd units that must start before Redis, the cache and Sentinel, and stop after them. An example is a VPN that provides
 # `redis_address`.

@@ -141,8 +141,8 @@ argument_specs:
         default: true
       redis_allow_lockout:
         description: >-
-          Whether to change the port, addresses or TLS of a running Redis although that locks out your own clients. Set this on the command
-          line.
+          Whether to change the port, addresses or TLS of a running Redis, or an application's database in the cache, although your own
+          clients cannot follow. Set this on the command line.
         type: bool
         default: false
       redis_after:

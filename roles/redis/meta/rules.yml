@@ -34,8 +34,7 @@ probes:
       keep_default_login: "{{ redis_keep_default_login }}"
       maxmemory: "{{ redis_maxmemory | celery_platform.stack.native_size('redis') }}"
       replicated: "{{ __redis.replicated }}"
-      cache: "{{ {'service': __redis.cache_service, 'port': redis_cache_port | int, 'config': __redis.cache_config,
-        'acl': __redis.cache_acl} if __redis.has_cache else {} }}"
+      cache: "{{ __redis.inspected_cache }}"
 warnings:
   - that: not redis_kernel_settings or __redis.other_overcommit | length == 0
     text: >-

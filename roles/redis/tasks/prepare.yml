@@ -39,5 +39,6 @@
     users: "{{ lookup('ansible.builtin.template', 'cache-users.acl.j2') }}"
     config: "{{ __redis.cache_config }}"
     acl: "{{ __redis.cache_acl }}"
+    owners: "{{ __redis.cached_applications }}"
   register: __redis_cache_prepared
   when: __redis.has_cache

@@ -43,5 +43,6 @@
         remove: ["{{ __redis_guard_settings }}"]
       - name: "{{ __redis.cache_service }}"
         state: "{{ 'started' if __redis.has_cache else 'absent' }}"
-        files: "{{ [__redis.cache_config, __redis.cache_acl] + __redis.tls_files.values() | list }}"
+        # New users apply without a restart, which would empty every application's cache.
+        files: "{{ [__redis.cache_config] + __redis.tls_files.values() | list }}"
         remove: "{{ __redis.cache_files }}"

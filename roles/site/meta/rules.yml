@@ -101,3 +101,18 @@ rules:
     allowed: >-
       a port that is free on {{ inventory_hostname }}. Change {{ __probe.used_ports | map(attribute='variable') | unique
       | join(', ') }}, or stop the other service
+  - variable: celery_app_cache_database
+    that: __redis.cache_conflicts | length == 0
+    problem: "{{ __redis.cache_conflicts | first }}"
+    allowed: >-
+      a different number for each application, in its own group_vars. Change it for an application that is not deployed yet, if you can.
+      Free: {{ __redis.unowned_cache_databases[1:] | join(', ') or 'none' }}
+  - variable: celery_app_cache_database
+    that: __celery_app.former_cache_databases | length == 0 or redis_allow_lockout | bool
+    problem: >-
+      would move the cache of {{ celery_app_name }} from database {{ __celery_app.former_cache_databases | first }} to
+      {{ __celery_app.cache_database }}. A client that keeps the old URL would no longer share the cache with the workers
+    allowed: >-
+      {{ __celery_app.former_cache_databases | first }}, which keeps the URL{{ ', while no other application uses the cache'
+      if __celery_app.former_cache_databases | first == 0 }}. To move the cache, stop the clients that this run does not update, deploy to
+      all hosts with --extra-vars redis_allow_lockout=true, and give those clients the new URL

@@ -97,7 +97,6 @@ class Connections(Client):
 
     def cache_urls(self, user: str, password_variable: str) -> dict[str, str]:
         """Return the variables of `celery_app_cache_url_variables`, with the cache's URL for a user."""
-        name = self.model.celery_app.name
         settings, redis = self.settings, self.model.redis
         if not (names := settings.items("celery_app_cache_url_variables")) or not redis.cache_hosts:
             return {}
@@ -111,9 +110,17 @@ class Connections(Client):
             scheme, query = "rediss", "?" + urlencode({option: settings.text(variable) for option, variable in files.items()}, safe="/")
         login = f"{user}:{quote(settings.text(password_variable), safe='')}"
         server = endpoint(address, settings.of_host(host, "redis_cache_port") or settings.port("redis_cache_port"))
-        # Django's `cache.clear()` empties a whole database.
-        database = sorted({*redis.cached_applications, name}).index(name)
-        return dict.fromkeys(names, f"{scheme}://{login}@{server}/{database}{query}")
+        return dict.fromkeys(names, f"{scheme}://{login}@{server}/{self.cache_database}{query}")
+
+    @derived
+    def cache_database(self) -> int:
+        return self.model.redis.cache_database_of(self.model.celery_app.name)
+
+    @derived
+    def former_cache_databases(self) -> list[int]:
+        """The other databases that this host's workers, beat or producers use now."""
+        probe = self.model.probe.optional
+        return [number for number in probe.cache_databases + probe.producer_cache_databases if number != self.cache_database]
 
     @derived
     def cache_variables(self) -> dict[str, str]:
