@@ -6,6 +6,7 @@ import json
 import time
 from dataclasses import replace
 from datetime import UTC, datetime
+from types import SimpleNamespace
 from typing import Any
 from unittest.mock import Mock
 
@@ -144,6 +145,13 @@ def test_entry_that_was_enabled_again_counts_from_that_change():
     record = entry.describe("entry", sent=now - 10**6)
     assert record.last_run == now - 10**6
     assert record.next_run == pytest.approx(now + 86400, abs=1000, rel=0)
+
+
+@pytest.mark.parametrize(("encryption", "is_shown"), [("off", True), ("on", False)])
+def test_encryption_hides_the_arguments_in_a_label(encryption, is_shown):
+    settings = replace(SETTINGS, log_arguments=True, encryption=encryption)
+
+    assert ("s3cret" in entries.labeler(settings)(SimpleNamespace(name="task('s3cret')", task="task"))) is is_shown
 
 
 def test_labels_are_bounded_unique_and_without_arguments():

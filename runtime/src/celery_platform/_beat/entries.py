@@ -128,7 +128,7 @@ def labeler(settings: Settings) -> Callable[[Entry], str]:
     def label(entry: Entry) -> str:
         shown = entry.name
         # Celery names an entry after its signature if `add_periodic_task` is given no name.
-        if not settings.log_arguments and shown.startswith(f"{entry.task}(") and shown != f"{entry.task}()":
+        if not settings.shows_arguments and shown.startswith(f"{entry.task}(") and shown != f"{entry.task}()":
             shown = f"{entry.task}(...)"
         shown = displayable(mask(shown))
         return shown if shown == entry.name else f"{shown[: MAX_TEXT_LENGTH - 9]} {entry_id(entry.name)[:8]}"

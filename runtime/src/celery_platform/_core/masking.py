@@ -57,7 +57,7 @@ def masker(settings: Settings) -> Mask:
 
     If task arguments are hidden, so are the values that pydantic's errors quote.
     """
-    hides_arguments = settings.encryption != "off" or not settings.log_arguments
+    hides_arguments = not settings.shows_arguments
     forms = {
         form
         for text in secrets_of(settings)

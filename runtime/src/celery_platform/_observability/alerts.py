@@ -51,7 +51,7 @@ class AlertHooks:
     def __init__(self, alerts: Webhook, settings: Settings) -> None:
         self.alerts = alerts
         #: An error's text can quote the task's arguments, as an HTTP error does with its URL.
-        self._shows_errors = settings.log_arguments and settings.encryption == "off"
+        self._shows_errors = settings.shows_arguments
         self._details_command = "dead-letters show" if settings.dead_letters else "logs --grep"
         self.stopping = ""
         self._worker: WorkController | None = None

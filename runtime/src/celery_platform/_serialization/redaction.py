@@ -39,7 +39,7 @@ PLAIN_EVENT_FIELDS = frozenset(
 def install(app: Celery, settings: Settings) -> None:
     """Mask secrets in events. Hide task arguments and results too, unless `log_arguments` is set and encryption is off."""
     encrypted = settings.encryption != "off"
-    hides_arguments = encrypted or not settings.log_arguments
+    hides_arguments = not settings.shows_arguments
     extensions.extend_dispatcher(app, _masking_dispatcher(masker(settings), EVENT_FIELDS if hides_arguments else frozenset()))
     if encrypted:
         extensions.add("consumer", RedactingConsumer, app)

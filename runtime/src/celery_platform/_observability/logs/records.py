@@ -284,7 +284,7 @@ def _suppress_banner(instance: Worker, **_: object) -> None:
 
 def install(app: Celery, settings: Settings) -> None:
     """Add task fields and masking to all log records of this process and its children."""
-    Record.show_arguments = settings.log_arguments and settings.encryption == "off"
+    Record.show_arguments = settings.shows_arguments
     mask = masker(settings)
     Record.mask = staticmethod(mask if Record.show_arguments else _EntryNames(app, mask).mask)
     logging.setLogRecordFactory(functools.partial(_make_record, logging.getLogRecordFactory()))
