@@ -9,6 +9,7 @@ import re
 import subprocess
 import sys
 import tomllib
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -43,6 +44,8 @@ class Scenario:
     as_producer: bool = False
     #: Pinned packages that both sides get for this scenario alone. They take precedence over the tests' own.
     requirements: tuple[str, ...] = ()
+    #: Environment variables of plain Celery's side alone.
+    plain_variables: dict[str, str] = field(default_factory=dict)
     #: Seconds that each side may take.
     timeout: int = 400
 
@@ -110,12 +113,19 @@ def compare(scenario: str, broker: str, plain: dict, runtime: dict, differences:
 
 
 def compare_case(case: dict, plain: dict, runtime: dict, differences: list[dict] = DIFFERENCES) -> list[Row]:
-    """Return one row for each observation of a generated case that differs. An observation that is missing is False."""
+    """Return one row for each observation of a generated case that differs. An observation that is missing is False.
+
+    The `details` of a call are compared only if both sides have made it. Another observation says whether they have.
+    """
+    plain, runtime = dict(plain), dict(runtime)
+    plain_details, runtime_details = plain.pop("details", {}), runtime.pop("details", {})
+    for name in plain_details.keys() & runtime_details.keys():
+        plain[name], runtime[name] = plain_details[name], runtime_details[name]
     rules = [
         (difference["subject"], rule)
         for difference in differences
         for rule in difference.get("generated", ())
-        if all(case[name] in values for name, values in rule["when"].items())
+        if all(case.get(name) in values for name, values in rule["when"].items())
     ]
     rows = []
     for name in plain | runtime:
@@ -132,6 +142,22 @@ def _declares(rule: dict, name: str, plain: dict, runtime: dict) -> bool:
     has_fault = all(re.search(pattern, json.dumps(plain.get(key, False))) for key, pattern in rule.get("plain", {}).items())
     pattern = rule["runtime"].get(name)
     return has_fault and pattern is not None and bool(re.fullmatch(pattern, json.dumps(runtime.get(name, False))))
+
+
+def undeclared_differences(site: Site, conditions: dict, plain: dict, runtime: dict) -> list[str]:
+    """Return a report on the generated cases that fail, and print their log lines. `conditions` has the choices that all cases share."""
+    assert plain.keys() == runtime.keys()
+    log = "".join(path.read_text() for path in sorted(site.folder.glob("runtime/*.log")))
+    verdicts, report = Counter(), []
+    for text in plain:
+        case = json.loads(text)
+        rows = compare_case(case | conditions, plain[text], runtime[text])
+        verdicts.update({row.verdict for row in rows} or {"same"})
+        if failed := [f"    {row}" for row in rows if not row.passes]:
+            report += [", ".join(map(str, case.values())), *failed]
+            print(*re.findall(rf"(?m)^\S.*-0*{case['number']}[\]'].*", log), sep="\n")
+    print(*(f"{number} {verdict}" for verdict, number in verdicts.most_common()), sep="\n")
+    return report and ["observation | verdict | plain Celery | runtime", *report]
 
 
 def observe(scenario: Scenario, folder: Path, environment: dict[str, str]) -> dict[str, Any]:
@@ -178,7 +204,7 @@ def observe_both(scenario: Scenario, broker: str, site: Site, redis_url: str, re
     if scenario.requirements:
         install(scenario.requirements, site.folder / "packages")
     plain = {"PROBE_APPLICATION": application, "PYTHONPATH": path, "PROBE_CACHE_URL": f"{redis_url}/4"}
-    plain |= {"CELERY_BROKER_URL": f"{redis_url}/2", "CELERY_RESULT_BACKEND": f"{redis_url}/3"}
+    plain |= {"CELERY_BROKER_URL": f"{redis_url}/2", "CELERY_RESULT_BACKEND": f"{redis_url}/3"} | scenario.plain_variables
     site.set(application=application, broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1", key_prefix="shop:")
     site.set(queues=json.dumps(scenario.queues), **scenario.settings)
     if broker == "rabbitmq":

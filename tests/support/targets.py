@@ -23,6 +23,7 @@ VARIANTS = re.compile("|".join([r"redis|rabbitmq|sentinel|prefork|threads|solo|g
 #: With `--no-loadscope-reorder`, these files start first, in this order. A missing entry only costs time.
 LONGEST_FILES = (
     "runtime/tests/integration/compatibility/test_generated.py",
+    "runtime/tests/integration/compatibility/test_generated_outages.py",
     "tests/integration/test_init_command.py",
     "runtime/tests/integration/test_recorded_runs.py",
     "tests/integration/test_rollback_playbook.py",

@@ -2,6 +2,7 @@
 
 A case crosses the values of CHOICES. Its observation is everything that the application can see: states, results, runs, handlers,
 callbacks and errbacks with their arguments. test_generated.py sets the variables PROBE_SEED, PROBE_CASES and PROBE_RESULTS.
+PROBE_DATABASE can replace SQLite with another entry of Django's `DATABASES`.
 """
 
 import json
@@ -9,6 +10,7 @@ import os
 import random
 import re
 import time
+import uuid
 from collections import defaultdict
 from contextlib import suppress
 from functools import partial
@@ -47,6 +49,8 @@ CALL_OPTIONS = {
     "unexpired": {"expires": 2 * EXPIRES},
     "expired": {"expires": "2000-01-01T00:00:00+00:00"},
 }
+#: The calls whose task never runs.
+DISCARDED = ("expired", "revoked", "revoked in advance")
 LIMIT_OPTIONS = {"soft limit": {"soft_time_limit": LIMIT}, "hard limit": {"time_limit": LIMIT}}
 
 app = Celery("generated")
@@ -54,33 +58,35 @@ app.conf.update(task_default_queue="default", task_acks_late=True, result_expire
 USES_DJANGO = os.environ.get("PROBE_RESULTS") == "django-db"
 if USES_DJANGO:
     import django
+    import pymysql
     from django.conf import settings
     from django.core import management
 
     OPTIONS = {"timeout": TIMEOUT, "transaction_mode": "IMMEDIATE", "init_command": "PRAGMA journal_mode=WAL; PRAGMA synchronous=OFF"}
-    settings.configure(
-        INSTALLED_APPS=["django_celery_results"],
-        DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "results.sqlite3", "OPTIONS": OPTIONS}},
-    )
+    DATABASE = {"ENGINE": "django.db.backends.sqlite3", "NAME": "results.sqlite3", "OPTIONS": OPTIONS}
+    if "PROBE_DATABASE" in os.environ:
+        DATABASE = json.loads(os.environ["PROBE_DATABASE"])
+    pymysql.install_as_MySQLdb()
+    settings.configure(INSTALLED_APPS=["django_celery_results"], DATABASES={"default": DATABASE})
     os.environ.pop("CELERY_RESULT_BACKEND", None)
     app.conf.result_backend = "django-db"
     django.setup()
 
 
-def generate(seed, count):
+def generate(seed, count, choices=CHOICES, first=0, accepts=lambda case: True):
     """Return cases, each with its number."""
     generator = random.Random(seed)
     cases = []
     while len(cases) < count:
-        case = {name: generator.choice(values) for name, values in CHOICES.items()}
-        if not blocks_plain_celery(case):
-            cases.append(case | {"fate": fate(case), "number": len(cases)})
+        case = {name: generator.choice(values) for name, values in choices.items()}
+        if accepts(case) and not blocks_plain_celery(case):
+            cases.append(case | {"fate": fate(case), "number": first + len(cases)})
     return cases
 
 
 def fate(case):
     """Return whether the task of a case `succeeds`, `fails` or never ends and `waits`."""
-    if case["call"] in ("expired", "revoked"):
+    if case["call"] in DISCARDED:
         return "fails"
     if case["end"] in ("ignore", "wait for a retry", "report after retry") or (case["task"], case["end"]) == ("autoretrying", "raise"):
         return "waits"
@@ -97,7 +103,22 @@ def blocks_plain_celery(case):
     return is_ignored and case["place"] in ("saved chord", "nested group") and not USES_DJANGO
 
 
+def id_of(case):
+    """Return the ID of a case's task. Only a UUID stays revoked for work that is sent later. Its last digits are the case's number."""
+    if case["call"] == "revoked in advance":
+        return str(uuid.UUID(f"{case['number']:032}", version=4))
+    return f"task-{case['number']}"
+
+
 # --- Tasks ---
+
+
+class Declined(KeyError):
+    """An exception with an attribute that its `args` lack."""
+
+    def __init__(self, message, order=None):
+        super().__init__(message)
+        self.order = order
 
 
 def observe(number, name, value=None):
@@ -114,6 +135,9 @@ def shown(value):
 
 
 class Observed(Task):
+    def before_end(self, case):
+        """Do nothing. A scenario can hold a run here."""
+
     def on_success(self, value, task_id, args, kwargs):
         observe(args[0]["number"], "on_success")
 
@@ -143,6 +167,7 @@ def act(task, case):
     observe(number, "run")
     if case["report"]:
         report(task, case["report"])
+    task.before_end(case)
     if end.startswith("retry and") and not task.request.retries:
         raise task.retry(countdown=0)
     if end == "wait for a retry":
@@ -164,7 +189,7 @@ def act(task, case):
     if end in ("terminate", *LIMIT_OPTIONS):
         time.sleep(TIMEOUT)
     if end.endswith("raise"):
-        raise KeyError("failed")
+        raise Declined("failed", order=number)
     return object() if end == "return an object" else "value"
 
 
@@ -187,6 +212,10 @@ def earlier(state):
 @app.task(name="inline")
 def inline(request, error, traceback, number, is_failing):
     observe(number, "errback", error)
+    details = {"tenant": getattr(request, "tenant", None), "header": (request.headers or {}).get("tenant")}
+    if isinstance(error, Declined):
+        details |= {"args": error.args, "order": error.order}
+    note("details", [number, f"errback's details of {shown(error)}", details])
     if is_failing:
         raise redis.ConnectionError("another server is down")
 
@@ -209,7 +238,7 @@ def send(case):
     if case["errback"] != "task":
         errback = inline.s(number, case["errback"] == "failing")
     options = CALL_OPTIONS.get(case["call"], {}) | LIMIT_OPTIONS.get(case["end"], {})
-    task = TASKS[case["task"]].si(case).set(task_id=f"task-{number}", **options)
+    task = TASKS[case["task"]].si(case).set(task_id=id_of(case), headers={"tenant": f"tenant {number}"}, **options)
     following, sibling = named("following"), named("sibling")
     if place == "alone":
         task.apply_async(link=following, link_error=errback)
@@ -238,9 +267,9 @@ def await_progress(markers, events):
     wait("progress", lambda: len(notes("idle")) > markers or len(notes("events")) > events)
 
 
-def await_idle_worker():
+def await_idle_worker(name="one@probe"):
     """Wait until the worker has had nothing to do, twice in a row. The marker task is last in the queue."""
-    inspect = app.control.inspect(["one@probe"], timeout=TIMEOUT, limit=1)
+    inspect = app.control.inspect([name], timeout=TIMEOUT, limit=1)
     quiet_rounds = 0
     while quiet_rounds < 2:
         events, markers = len(notes("events")), len(notes("idle"))
@@ -248,7 +277,7 @@ def await_idle_worker():
         while len(notes("idle")) == markers:
             await_progress(markers, len(notes("events")))
         time.sleep(0.5)
-        is_busy = inspect.reserved()["one@probe"] or inspect.active()["one@probe"]
+        is_busy = inspect.reserved()[name] or inspect.active()[name]
         quiet_rounds = 0 if is_busy or len(notes("events")) > events else quiet_rounds + 1
 
 
@@ -277,40 +306,61 @@ def lasting_results():
     return str([readers[kind](key) for key in lasting if (kind := client.type(key)) != b"none"])
 
 
-def waiting_messages():
+def waiting_messages(queue="default"):
     with app.connection_for_read() as connection, suppress(*connection.channel_errors):
-        return connection.default_channel.queue_declare("default", passive=True).message_count
+        return connection.default_channel.queue_declare(queue, passive=True).message_count
     # An empty queue does not exist in Redis.
     return 0
 
 
-def run():
-    cases = generate(os.environ["PROBE_SEED"], int(os.environ["PROBE_CASES"]))
-    if USES_DJANGO:
-        management.call_command("migrate", verbosity=0)
-    with worker("--concurrency=4"):
-        for case in cases:
-            if case["earlier_use"]:
-                earlier.apply_async([case["earlier_use"]], task_id=f"task-{case['number']}")
-        await_idle_worker()
-        # Nothing runs while the cases are sent, so that a chord is saved, and a task revoked, before it starts.
-        command("cancel_consumer", "default")
-        for case in cases:
-            send(case)
-        command("revoke", ["none", *(f"task-{case['number']}" for case in cases if case["call"] == "revoked")])
-        command("add_consumer", "default")
-        await_idle_worker()
-        yield "queue", waiting_messages()
+def use_ids(cases):
+    """Send the earlier uses of the cases' IDs."""
+    for case in cases:
+        if case["earlier_use"]:
+            earlier.apply_async([case["earlier_use"]], task_id=id_of(case))
+
+
+def send_together(cases, queue="default"):
+    # Nothing runs while the cases are sent, so that a chord is saved, and a task revoked, before it starts.
+    command("cancel_consumer", queue)
+    for case in cases:
+        send(case)
+    command("revoke", ["none", *(id_of(case) for case in cases if case["call"] == "revoked")])
+    command("add_consumer", queue)
+
+
+def observations(cases):
+    """Return the observations by the number of their case. This deletes the results in `django-db`."""
     events = defaultdict(lambda: defaultdict(list))
     for number, name, value in notes("events"):
         events[number][name].append(value)
     seen = {}
     for case in cases:
-        states = {f"{name} state": stored(f"{name}-{case['number']}") for name in ("task", "following", "sibling", "other", "inner")}
-        seen[case["number"]] = states | events[case["number"]]
-    for number in map(int, re.findall(r"\b(?:task|sibling|other|inner)-(\d+)", lasting_results())):
+        states = {f"{name} state": stored(f"{name}-{case['number']}") for name in ("following", "sibling", "other", "inner")}
+        seen[case["number"]] = {"task state": stored(id_of(case))} | states | events[case["number"]]
+    for number, name, value in notes("details"):
+        seen[number].setdefault("details", {}).setdefault(name, value)
+    for number in map(int, re.findall(r"\b(?:task|sibling|other|inner|0{8}-0000-4000-8000)-(\d+)", lasting_results())):
         # A chord that still waits keeps its data.
         if seen[number]["following state"][0] != "PENDING":
             seen[number]["outlasts result_expires"] = True
+    return seen
+
+
+def migrate():
+    if USES_DJANGO:
+        management.call_command("migrate", verbosity=0)
+
+
+def run():
+    cases = generate(os.environ["PROBE_SEED"], int(os.environ["PROBE_CASES"]))
+    migrate()
+    with worker("--concurrency=4"):
+        use_ids(cases)
+        await_idle_worker()
+        send_together(cases)
+        await_idle_worker()
+        yield "queue", waiting_messages()
+    seen = observations(cases)
     for case in cases:
         yield json.dumps(case), seen[case["number"]]

@@ -3,15 +3,12 @@
 `TEST_SEED` chooses the cases, and `TEST_CASES` their number.
 """
 
-import json
 import os
-import re
-from collections import Counter
 from itertools import product
 
 import pytest
 
-from support.differential import Scenario, compare_case, observe_both
+from support.differential import Scenario, observe_both, undeclared_differences
 from support.targets import slow_cases
 
 SEED = int(os.environ.get("TEST_SEED", "1"))
@@ -39,13 +36,5 @@ def test_generated_cases_match_plain_celery(broker, results, count, site, redis_
 
     assert (plain.pop("queue"), runtime.pop("queue")) == (0, 0)
     assert len(plain) == len(runtime) == count
-    verdicts, undeclared = Counter(), []
-    for text in plain:
-        case = json.loads(text) | {"broker": broker, "results": results}
-        rows = compare_case(case, plain[text], runtime[text])
-        verdicts.update({row.verdict for row in rows} or {"same"})
-        if failed := [f"    {row}" for row in rows if not row.passes]:
-            undeclared += [", ".join(map(str, json.loads(text).values())), *failed]
-            print(*re.findall(rf"(?m)^\S.*-{case['number']}\].*", (site.folder / "runtime/one.log").read_text()), sep="\n")
-    print(*(f"{number} {verdict}" for verdict, number in verdicts.most_common()), sep="\n")
-    assert not undeclared, "\n".join(["observation | verdict | plain Celery | runtime", *undeclared])
+    report = undeclared_differences(site, {"broker": broker, "results": results}, plain, runtime)
+    assert not report, "\n".join(report)
