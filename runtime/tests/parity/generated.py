@@ -59,6 +59,7 @@ USES_DJANGO = os.environ.get("PROBE_RESULTS") == "django-db"
 if USES_DJANGO:
     import django
     import pymysql
+    from celery.fixups.django import DjangoFixup
     from django.conf import settings
     from django.core import management
 
@@ -71,6 +72,9 @@ if USES_DJANGO:
     os.environ.pop("CELERY_RESULT_BACKEND", None)
     app.conf.result_backend = "django-db"
     django.setup()
+    if "PROBE_DATABASE" in os.environ:
+        # Celery does this for a project with a settings module. A new pool process would otherwise share its parent's connection.
+        FIXUP = DjangoFixup(app).install()
 
 
 def generate(seed, count, choices=CHOICES, first=0, accepts=lambda case: True):
