@@ -164,6 +164,27 @@ def test_body_is_sent_once_and_outside_a_transaction():
 
 
 @with_django
+def test_database_error_after_the_body_is_sent_neither_fails_nor_repeats_the_chord():
+    from django.db import OperationalError, connection
+
+    for failing in range(1, 9):
+        chord = Chord("abc")
+        later_statements = itertools.count(1)
+
+        def drop_connection(execute, *arguments, chord=chord, failing=failing, later_statements=later_statements):
+            if chord.events and next(later_statements) == failing:
+                raise OperationalError("server closed the connection")
+            return execute(*arguments)
+
+        with connection.execute_wrapper(drop_connection):
+            chord.finish("abc")
+        chord.finish("c")
+        assert chord.events == [["A", "B", "C"]]
+        chord.clean_up_after(days=121)
+        assert chord.rows.count() == 0
+
+
+@with_django
 def test_replay_of_a_task_that_ignores_its_result_completes_the_chord():
     for store_result, reported in itertools.product([False, True], [[], ["SUCCESS"]]):
         chord = Chord("ab")

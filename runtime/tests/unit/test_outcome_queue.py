@@ -6,6 +6,7 @@ from unittest import mock
 import pytest
 from celery.exceptions import Ignore
 from celery.worker.request import Request
+from kombu.asynchronous.semaphore import LaxBoundedSemaphore
 
 from celery_platform._core.constants import STORE_OUTCOME
 from celery_platform._execution import outcome_queue
@@ -15,7 +16,7 @@ from celery_platform._execution.outcome_queue import BATCH_SIZE, HOLD_TIME, INTE
 @pytest.fixture
 def reader(monkeypatch):
     """Return a reader of an endless queue. Its pool runs nothing by itself."""
-    consumer = mock.Mock()
+    consumer = mock.Mock(controller=SimpleNamespace(semaphore=None))
     consumer.connection.channel().message_to_python = lambda _: mock.Mock(acknowledged=False)
     monkeypatch.setattr(outcome_queue._OutcomeRequest, "postponed_at", -100)
     monkeypatch.setattr(outcome_queue, "store_for", mock.Mock())
@@ -72,16 +73,18 @@ def test_outcome_is_given_back_unless_it_has_started(reader, monkeypatch, has_st
     assert (reader.batch, prefetched.give_back.called) == ((taken, False) if has_started else ([], True))
 
 
-def test_outcome_is_held_longer_while_no_other_worker_takes_it(reader):
+def test_process_that_is_freed_after_a_give_back_still_goes_to_an_outcome(reader):
+    started = []
+    semaphore = reader.consumer.controller.semaphore = LaxBoundedSemaphore(1)
+    semaphore.acquire(started.append, "long task")
+    semaphore.acquire(started.append, "prefetched task")
     outcome_queue.prefetched.withdraw = lambda *_: reader.batch
-    now, held = 0, []
-    for _ in range(6):
-        reader._advance(taken := now)
-        while reader.batch:
-            reader._advance(now := now + 1)
-        held.append(now - taken - 1)
-    assert held == [4, 8, 16, 32, 64, 64]
+    for now in (0, HOLD_TIME + 1, 10, HOLD_TIME + 11):
+        reader._advance(now)
+    assert len(semaphore._waiting) == 2
+    outcome_queue.prefetched.move_to_front = lambda _, count: semaphore._waiting.rotate(count)
+    reader.consumer.task_consumer.on_message = lambda _: semaphore.acquire(started.append, "outcome")
 
-    reader.channel.basic_get.return_value = None
-    reader._advance(now)
-    assert reader.hold_time == HOLD_TIME
+    semaphore.release()
+
+    assert started == ["long task", "outcome"]

@@ -1,10 +1,12 @@
 """Outcomes, errbacks and waiting outcomes, on a result backend in memory that can be made unavailable."""
 
+import dataclasses
 import json
 import math
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
+from http import HTTPStatus
 from types import SimpleNamespace
 
 import pytest
@@ -74,6 +76,7 @@ def backend(monkeypatch, seen):
 
     def publish_internal(_, queue, message):
         seen.sent.append((message.headers["task"], json.loads(json.dumps(message.body[0])), queue))
+        seen.headers = message.headers
 
     def sleep(seconds):
         seen.clock += seconds
@@ -166,6 +169,22 @@ class Declined(Exception):
         self.order, self.connection = order, connection
 
 
+class Refused(Exception):
+    def __init__(self, code):
+        self.status, self.handler = HTTPStatus(code), print
+
+    def __str__(self):
+        return self.status.phrase
+
+
+@dataclasses.dataclass(slots=True)
+class OutOfStock(Exception):
+    item: str
+
+    def __str__(self):
+        return self.item
+
+
 def test_errback_gets_the_real_exception_after_a_failover(backend, seen):
     backend.is_down, seen.back_at = True, seen.clock + 4 * TIMEOUT
     error, request = Declined(7), run(errbacks=[backend.app.signature("inline", ["errback"])])
@@ -225,6 +244,8 @@ def test_failed_run_stops_waiting_well_before_its_time_limit(backend, seen, monk
     "error",
     [
         Declined(7),
+        Refused(404),
+        OutOfStock("tea"),
         json.JSONDecodeError("Expecting value", "{", 1),
         subprocess.CalledProcessError(returncode=2, cmd="convert"),
         FileNotFoundError(2, "No such file"),
@@ -245,9 +266,35 @@ def test_waiting_outcome_keeps_the_exception_and_the_request(backend, seen, monk
     assert (seen.request.tenant, seen.request.headers, seen.request.args) == ("north", {"tenant": "north"}, None)
 
 
-def test_attribute_that_cannot_be_serialized_is_none(backend, seen):
+def test_outcome_has_the_headers_of_the_application_but_not_of_the_message(backend, seen):
     backend.is_down = True
-    backend.mark_as_failure("task", Declined(7, connection=object()), request=run())
+    backend.mark_as_done("task", None, run(headers={"tenant": "north", "id": "other", "compression": "gzip", "celery_platform_stamp": 1}))
+
+    assert (seen.headers["tenant"], seen.headers["id"] == "other") == ("north", False)
+    assert not {"compression", "celery_platform_stamp"} & seen.headers.keys()
+
+
+def test_exception_that_cannot_be_rebuilt_is_stored_as_celery_reads_it(backend, seen):
+    error = ExceptionGroup("failed", [KeyError()])
+    backend.store_result("undisturbed", error, "FAILURE")
+    backend.is_down = True
+    backend.mark_as_failure("task", error, request=run())
+    backend.is_down = False
+    seen.clock += 3 * TIMEOUT
+
+    assert backend._store_or_postpone(Outcome.received(backend, seen.sent[0][1][0]))
+    assert repr(backend.get_result("task")) == repr(backend.get_result("undisturbed"))
+
+
+@pytest.mark.parametrize(
+    ("serializer", "value"),
+    [("json", object()), ("json", "x" * 2**20), ("msgpack", {3: "no price"})],
+    ids=["object", "large", "unreadable"],
+)
+def test_attribute_that_could_cost_the_outcome_is_none(backend, seen, serializer, value):
+    backend.app.conf.task_serializer = serializer
+    backend.is_down = True
+    backend.mark_as_failure("task", Declined(7, connection=value), request=run())
 
     assert vars(Outcome.received(backend, seen.sent[0][1][0]).value) == {"order": 7, "connection": None}
 

@@ -43,8 +43,8 @@ logger = logging.getLogger("celery_platform.deliveries")
 INTERVAL = 2
 #: Seconds between two looks at a batch.
 BUSY_INTERVAL = 0.1
-#: Seconds for which a batch waits for a free process. They double while no other worker takes the outcomes that were given back.
-HOLD_TIME, MAX_HOLD_TIME = 4, 64
+#: Seconds for which a batch waits for a free process.
+HOLD_TIME = 4
 BATCH_SIZE = 100
 
 
@@ -77,7 +77,6 @@ class _Reader(bootsteps.StartStopStep):
         self.channel = consumer.connection.channel()
         self.batch: list[Message] = []
         self.taken_at = -math.inf
-        self.hold_time = HOLD_TIME
         #: Whether the latest attempts have succeeded.
         self.is_storing = False
         self._look_after(INTERVAL)
@@ -111,19 +110,33 @@ class _Reader(bootsteps.StartStopStep):
         if any(message.acknowledged for message in self.batch):
             self.is_storing = _OutcomeRequest.postponed_at < self.taken_at
         self.batch = [message for message in self.batch if not message.acknowledged]
-        if self.batch and now - self.taken_at > self.hold_time:
+        if self.batch and now - self.taken_at > HOLD_TIME:
             self._give_back()
-            self.hold_time = min(2 * self.hold_time, MAX_HOLD_TIME)
+            self._keep_place()
         elif not self.batch and now - _OutcomeRequest.postponed_at >= INTERVAL:
             self.taken_at = now
-            for message in islice(self._messages(), BATCH_SIZE if self.is_storing else 1):
-                self.batch.append(message)
+            # All are fetched first, because a fetch from RabbitMQ can deliver tasks, which would get between them.
+            with suppress(*BROKER_ERRORS):
+                self.batch.extend(islice(self._messages(), BATCH_SIZE if self.is_storing else 1))
+            for message in self.batch:
                 message.accept = self.consumer.task_consumer.accept
-                self.consumer.task_consumer.on_message(message)
+                with suppress(*BROKER_ERRORS):
+                    self.consumer.task_consumer.on_message(message)
+            self.is_storing = self.is_storing and bool(self.batch)
             if self.batch:
                 prefetched.move_to_front(self.consumer, len(self.batch))
-            else:
-                self.is_storing, self.hold_time = False, HOLD_TIME
+
+    def _keep_place(self) -> None:
+        """Look again as soon as a prefork process is free, before it starts a prefetched task."""
+        semaphore = self.consumer.controller.semaphore
+        waiter: Any = (self._use_free_process, (), {})
+        if semaphore and self.consumer.pool.uses_semaphore and waiter not in semaphore._waiting:
+            semaphore._waiting.appendleft(waiter)
+
+    def _use_free_process(self) -> None:
+        if self.timer and not self.batch:
+            self._advance(time.monotonic())
+        self.consumer.controller.semaphore.release()
 
     def _give_back(self) -> None:
         """Return the messages whose tasks have not started."""

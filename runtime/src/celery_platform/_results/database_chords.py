@@ -37,6 +37,7 @@ logger = logging.getLogger("celery_platform.chords")
 DJANGO_MODULE = "django_celery_results.backends.database"
 #: These follow the header's ID in the names of the rows.
 FINISHED, FAILED = ".finished.", ".failed"
+BODY = FINISHED + "body"
 
 
 def install() -> None:
@@ -56,6 +57,16 @@ def _table(model: Any) -> Any:
     from django.db import router
 
     return model._default_manager.db_manager(router.db_for_write(model))
+
+
+def _in_transaction(rows: Any, work: Callable[[], Any]) -> Any:
+    """Do some work in a transaction, and repeat it once after a deadlock or a dropped connection, which Django reopens at the rollback."""
+    from django.db import InterfaceError, OperationalError, transaction
+
+    with suppress(InterfaceError, OperationalError), transaction.atomic(using=rows.db):
+        return work()
+    with transaction.atomic(using=rows.db):
+        return work()
 
 
 class _DatabaseChords(extensions.Wrapper):
@@ -128,12 +139,9 @@ class _DatabaseChords(extensions.Wrapper):
     def on_chord_part_return(self, request: Context, *args: Any, **kwargs: Any) -> Any:
         if not (request.group and request.id and self._counts_with_django):
             return super().on_chord_part_return(request, *args, **kwargs)
-        from django.db import transaction
-
-        with transaction.atomic(using=self._chord_rows.db):
-            end = self._look_at_header(request) if self._count_run(request) else None
+        end = _in_transaction(self._chord_rows, lambda: self._count_run(request) and self._look_at_header(request))
         # Errbacks are the application's code, and a body that is a chord needs its own counter committed before its tasks run.
-        return end and end()
+        return end() if end else None
 
     def _count_run(self, request: Context) -> bool:
         """Count a run, and return whether it may be the last. The counter stays locked until the transaction ends, also in SQLite."""
@@ -177,7 +185,7 @@ class _DatabaseChords(extensions.Wrapper):
             self._report_loss(request, has_failed)
         elif step is Step.SEND:
             # If this process dies, the task's next run has the claim.
-            if self._claim(request.group + FINISHED + "body", request.id):
+            if self._claim(request.group + BODY, request.id):
                 return partial(self._send_body, request, header, has_failed)
         elif not reporter:
             # After the failure, each failed task is awaited again.
@@ -185,8 +193,13 @@ class _DatabaseChords(extensions.Wrapper):
         return None
 
     def _send_body(self, request: Context, header: GroupResult, has_failed: bool) -> None:
+        from django.db import Error
+
         chords.send_body(self, request, partial(chords.joined, self, header), has_failed)
-        self._delete_chord(request.group)
+        _in_transaction(self._chord_rows, partial(self._close_chord, request.group))
+        # The chord has ended, so an error must neither fail nor repeat it. `cleanup` deletes the rows that remain.
+        with suppress(Error):
+            self._delete_rows(self._finished_rows(request.group))
 
     def _report_failure(self, request: Context, culprit: str) -> None:
         chords.fail(self, request, ChordError(f"Dependency {culprit} raised {self.get_result(culprit)!r}"))
@@ -213,15 +226,14 @@ class _DatabaseChords(extensions.Wrapper):
         self._claim(group_id + FAILED, reporter)
         self._delete_rows(self._finished_rows(group_id))
 
-    def _delete_chord(self, group_id: str) -> None:
-        from django.db import transaction
+    def _close_chord(self, group_id: str) -> None:
+        # The counter comes first, because it is the chord's lock.
+        self._chord_rows.filter(group_id=group_id).delete()
+        self._delete_rows(self._chord_rows.filter(group_id__in=[group_id + FAILED, group_id + BODY]))
 
-        rows = self._chord_rows
-        with transaction.atomic(using=rows.db):
-            # The counter comes first, because it is the chord's lock.
-            rows.filter(group_id=group_id).delete()
-            self._delete_rows(rows.filter(group_id=group_id + FAILED))
-            self._delete_rows(self._finished_rows(group_id))
+    def _delete_chord(self, group_id: str) -> None:
+        _in_transaction(self._chord_rows, partial(self._close_chord, group_id))
+        self._delete_rows(self._finished_rows(group_id))
 
     def _delete_rows(self, selected: Any) -> None:
         for name in selected.values_list("group_id", flat=True):

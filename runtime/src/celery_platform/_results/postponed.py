@@ -6,7 +6,8 @@ import base64
 import functools
 import sys
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -15,12 +16,13 @@ from celery.app.task import Context
 from celery.backends.base import Backend
 from celery.result import result_from_tuple
 from kombu import serialization
-from kombu.exceptions import EncodeError
+from kombu.exceptions import SerializationError
 from kombu.utils.encoding import ensure_bytes
 
 from celery_platform._brokers import publishing
 from celery_platform._core.constants import PING, STORE_OUTCOME
 from celery_platform._core.layout import OUTCOMES
+from celery_platform._dead_letters.model import HISTORY_HEADERS
 from celery_platform._results import ordering
 from celery_platform._serialization.keyring import RESULT, TASK, bound_to
 
@@ -28,6 +30,10 @@ from celery_platform._serialization.keyring import RESULT, TASK, bound_to
 MAX_PASSES = 20
 #: The attributes of a request without which an outcome would lose its consequences.
 REQUIRED_FIELDS = ("chord", "chain", "errbacks")
+#: The most bytes of any other attribute, such as the output in a CalledProcessError. A task's arguments have no limit.
+MAX_ATTRIBUTE_SIZE = 1024 * 1024
+#: The prefixes of the headers that describe a message to this package, kombu or RabbitMQ, and would be false for its outcome.
+MESSAGE_HEADERS = ("celery_platform", "compression", *HISTORY_HEADERS)
 
 
 @dataclass
@@ -92,7 +98,7 @@ class Outcome:
         with bound_to(RESULT, self.task_id):
             value = backend.encode(backend.encode_result(self.value, self.state))
             attributes = _serializable(backend.app, vars(self.value)) if isinstance(self.value, BaseException) else None
-            request = self.request and _serializable(backend.app, vars(self.request) | {"_children": None}, REQUIRED_FIELDS)
+            request = self.request and _serializable(backend.app, vars(self.request) | {"_children": None})
         document = {
             "state": self.state,
             "id": self.task_id,
@@ -109,33 +115,42 @@ class Outcome:
         send(backend.app, document)
 
 
-def _serializable(app: Celery, attributes: Mapping[str, Any], required: Collection[str] = ()) -> dict[str, Any]:
-    """Return attributes with None in place of each value that cannot be serialized. Raises EncodeError for a required value."""
-    kept = dict(attributes)
-    for name, value in attributes.items():
-        try:
-            serialization.dumps(value, serializer=app.conf.task_serializer)
-        except EncodeError:
-            if name in required:
-                raise
-            kept[name] = None
-    return kept
+def _serializable(app: Celery, attributes: Mapping[str, Any]) -> dict[str, Any]:
+    """Return attributes with None in place of each value for which the outcome could be refused."""
+    return {name: value if _fits_in_message(app, name, value) else None for name, value in attributes.items()}
+
+
+def _fits_in_message(app: Celery, name: str, value: Any) -> bool:
+    if name in REQUIRED_FIELDS:
+        return True
+    try:
+        content_type, encoding, data = serialization.dumps(value, serializer=app.conf.task_serializer)
+        # msgpack writes some mappings that it refuses to read.
+        serialization.loads(data, content_type, encoding, accept=[content_type])
+    except SerializationError:
+        return False
+    return len(data) <= MAX_ATTRIBUTE_SIZE or name in ("args", "kwargs")
 
 
 def _exception_from(backend: Backend, stored: Any, attributes: Mapping[str, Any] | None) -> Any:
-    """Rebuild an exception. Celery would pass its `args` to the class, which changes or refuses them if it has other parameters."""
-    try:
-        kind = functools.reduce(getattr, stored["exc_type"].split("."), sys.modules[stored["exc_module"]])
-        if attributes is not None and isinstance(kind, type) and issubclass(kind, BaseException):
+    """Rebuild an exception with its attributes."""
+    error = backend.exception_to_python(stored)
+    if attributes is None:
+        return error
+    # Celery has passed `args` to the class, which changes or refuses them if it has other parameters. Any class may refuse this too.
+    with suppress(Exception):
+        kind: Any = functools.reduce(getattr, stored["exc_type"].split("."), sys.modules[stored["exc_module"]])
+        arguments = tuple(stored["exc_message"])
+        if (type(error), error.args) != (kind, arguments):
             built_in: Any = next(base for base in kind.__mro__ if base.__module__ == "builtins")
-            error = built_in.__new__(kind, *stored["exc_message"])
-            built_in.__init__(error, *stored["exc_message"])
-            vars(error).update(attributes)
-            return error
-    except (AttributeError, LookupError, TypeError):
-        # Celery substitutes a class of the same name for a class that this process lacks.
-        pass
-    return backend.exception_to_python(stored)
+            bare = built_in.__new__(kind, *arguments)
+            built_in.__init__(bare, *arguments)
+            error = bare
+    for name, value in attributes.items():
+        # The class may have derived a better value from the arguments, such as a member of an Enum.
+        if name not in vars(error) or value not in (None, vars(error)[name]):
+            vars(error)[name] = value
+    return error
 
 
 def send(app: Celery, document: dict[str, Any]) -> None:
@@ -144,5 +159,9 @@ def send(app: Celery, document: dict[str, Any]) -> None:
     # Logs and events must not show the task's arguments and result.
     shown = repr((document["id"], document["state"]))
     message = app.amqp.as_task_v2(task_id, STORE_OUTCOME, [document], ignore_result=True, argsrepr=shown)
+    # Receivers of `task_prerun` restore a context, such as a tenant, from the application's headers. Errbacks and bodies need it.
+    for name, value in ((document["request"] or {}).get("headers") or {}).items():
+        if not name.startswith(MESSAGE_HEADERS):
+            message.headers.setdefault(name, value)
     with bound_to(TASK, STORE_OUTCOME, task_id):
         publishing.publish_internal(app, OUTCOMES, message)
