@@ -324,31 +324,3 @@ def test_errback_gets_the_exception_and_the_request_after_an_outage(site: Site, 
 
     assert errbacks.read_text() == "Declined('order 7 was declined') 7 north charge\n"
     assert ("waits in the broker" in site.log()) == bool(limit)
-
-
-IGNORES = """
-import os, time
-from celery.exceptions import Ignore
-
-@app.task(name="ignores")
-def ignores():
-    while not os.path.exists("down"):
-        time.sleep(0.05)
-    raise Ignore
-"""
-
-
-@pytest.mark.parametrize("port", ["redis"], indirect=True)
-def test_started_is_withdrawn_after_an_outage(site: Site, port: int, tmp_path: Path) -> None:
-    site.write(APPLICATION + IGNORES)
-    app = site.producer()
-    with site.worker("--without-mingle"):
-        with lasting_redis(port, tmp_path):
-            app.backend.mark_as_failure("reused", KeyError("earlier"))
-            app.send_task("ignores", task_id="reused")
-            wait_for("the start", lambda: app.backend.get_state("reused") == "STARTED", why=site.log)
-        (site.folder / "down").touch()
-        wait_for("the outcome", lambda: "waits in the broker" in site.log(), why=site.log)
-        with lasting_redis(port, tmp_path):
-            wait_for("the earlier state", lambda: app.backend.get_state("reused") == "FAILURE", why=site.log)
-            assert repr(app.backend.get_result("reused")) == "KeyError('earlier')"

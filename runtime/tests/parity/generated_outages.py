@@ -140,6 +140,9 @@ def can_be_compared(case):
     if case["end"] in LIMIT_OPTIONS and case["report"]:
         # A report waits for the backend, and so beyond the time limit.
         return False
+    if case["end"] == "ignore":
+        # STARTED is withdrawn only while the backend is available.
+        return False
     is_ignored = "ignoring" in case["task"] or case["call"] == "ignoring"
     if is_ignored and case["earlier_use"] and case["end"].startswith("retry and"):
         # The next run can overtake a RETRY that waits in the broker. As it stores nothing, its chord then reads the earlier result.

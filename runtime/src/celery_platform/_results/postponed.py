@@ -38,7 +38,7 @@ MESSAGE_HEADERS = ("celery_platform", "compression", *HISTORY_HEADERS)
 
 @dataclass
 class Outcome:
-    """A call of one of the backend's `mark_as_*` methods, or with the state IGNORED, the withdrawal of a run's STARTED (started.py).
+    """A call of one of the backend's `mark_as_*` methods.
 
     Attributes:
         value: The result, the exception, or the reason of a revocation.
@@ -84,12 +84,6 @@ class Outcome:
                 request.children.append(result_from_tuple(child, app=backend.app))
         progress = {name: document[name] for name in ("since", "due", "called") if name in document}
         return cls(document["state"], document["id"], value, request, document["options"], is_late=True, **progress)
-
-    def withdraw_started(self, backend: Backend) -> None:
-        """Apply an outcome with the state IGNORED, unless its STARTED has been replaced. Raises the backend's errors."""
-        current = backend._get_task_meta_for(self.task_id)
-        if (current["status"], current["result"]) == (states.STARTED, self.value["started"]):
-            backend.store_result(self.task_id, request=self.request, **self.value["replacement"])
 
     def postpone(self, backend: Backend) -> None:
         """Send the outcome to the back of the queue of outcomes. Raises kombu's errors, and ValueError for a ping's reply."""

@@ -20,7 +20,6 @@ from celery_platform._core import task_signals
 from celery_platform._core.outcomes import REPLACED
 from celery_platform._results.conditional import ConditionalBackend
 from celery_platform._results.ordering import ignores_success
-from celery_platform._results.postponed import Outcome
 from celery_platform._results.retries import attempt, no_retries
 from celery_platform.settings import Settings
 
@@ -92,15 +91,9 @@ def _restore_earlier(task: Task, task_id: str) -> None:
     if earlier["status"] == states.STARTED:
         # From a run that was killed.
         earlier = {"status": states.PENDING}
-    backend = task.backend
-    replacement = {
-        "state": earlier["status"],
-        "result": backend.encode_result(earlier.get("result"), earlier["status"]),
-        "traceback": earlier.get("traceback"),
-    }
-    outcome = Outcome(states.IGNORED, task_id, {"started": _process(task), "replacement": replacement}, task.request, {})
-    if hasattr(backend, "_store_or_log"):
-        backend._store_or_log(outcome)
-    else:
-        # A backend that the application has created itself lacks the layer of storing.py.
-        outcome.withdraw_started(backend)
+    try:
+        current = task.backend._get_task_meta_for(task_id)
+        if (current["status"], current["result"]) == (states.STARTED, _process(task)):
+            task.backend.store_result(task_id, earlier.get("result"), earlier["status"], earlier.get("traceback"), request=task.request)
+    except Exception as error:
+        logger.warning("Cannot remove the STARTED state of task %s[%s]: %s", task.name, task_id, type(error).__name__)

@@ -218,9 +218,6 @@ class _StoringBackend(extensions.Wrapper):
         return None
 
     def _store_in_order(self, outcome: Outcome) -> None:
-        if outcome.state == states.IGNORED:
-            outcome.withdraw_started(self)
-            return
         stored, decision = self._competing_state(outcome), Storing.STORE
         if stored:
             waited_from = outcome.due if outcome.is_late else None
