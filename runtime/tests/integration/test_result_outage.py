@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from celery_platform._core.constants import STORE_OUTCOME
 from support.brokers import lasting_redis
 from support.shop import use_broker
 from support.sites import Site, cli, free_port, wait_for
@@ -232,6 +233,7 @@ app.conf.task_default_rate_limit = "1/h"
 app.conf.task_annotations = {"*": {"rate_limit": "1/h", "on_success": lambda task, *_: note(f"annotated {task.name}")}}
 app.conf.task_routes = [route]
 signals.before_task_publish.connect(lambda sender, **_: note(f"published {sender}"), weak=False)
+signals.task_success.connect(lambda sender, **_: note(f"succeeded {sender.name}"), weak=False)
 
 @app.task(name="slow", ignore_result=True)
 def slow(number):
@@ -249,8 +251,10 @@ signals.worker_init.connect(lambda **_: vars(slow).update(rate_limit=None) or va
 
 def taken_outcomes(site: Site) -> int:
     """Return the number of outcomes that the worker has received, and not postponed again."""
-    lines = [line for line in site.log().splitlines() if "store_outcome[" in line]
-    return sum("] received" in line for line in lines) - sum("] ignored" in line for line in lines)
+    log = site.log()
+    lines = [line for line in log.splitlines() if f"Task {STORE_OUTCOME}[" in line]
+    postponed = sum("] ignored" in line for line in lines) - log.count("Stored the waiting")
+    return sum("] received" in line for line in lines) - postponed
 
 
 @pytest.mark.parametrize(

@@ -11,13 +11,14 @@ from kombu.asynchronous.semaphore import LaxBoundedSemaphore
 from celery_platform._core.constants import STORE_OUTCOME
 from celery_platform._execution import outcome_queue
 from celery_platform._execution.outcome_queue import BATCH_SIZE, HOLD_TIME, INTERVAL
+from celery_platform._results.postponed import WAITS_AGAIN
 
 
 @pytest.fixture
 def reader(monkeypatch):
     """Return a reader of an endless queue. Its pool runs nothing by itself."""
     consumer = mock.Mock(controller=SimpleNamespace(semaphore=None))
-    consumer.connection.channel().message_to_python = lambda _: mock.Mock(acknowledged=False)
+    consumer.connection.channel().message_to_python = lambda _: mock.Mock(acknowledged=False, delivery_info={"redelivered": True})
     monkeypatch.setattr(outcome_queue._OutcomeRequest, "postponed_at", -100)
     monkeypatch.setattr(outcome_queue, "store_for", mock.Mock())
     monkeypatch.setattr(outcome_queue, "prefetched", mock.Mock())
@@ -45,7 +46,13 @@ def test_outage_is_probed_with_one_outcome_at_intervals(reader):
 
 
 @pytest.mark.parametrize(
-    ("name", "error", "is_postponed"), [(STORE_OUTCOME, Ignore(), True), (STORE_OUTCOME, KeyError(), False), ("other", Ignore(), False)]
+    ("name", "error", "is_postponed"),
+    [
+        (STORE_OUTCOME, Ignore(WAITS_AGAIN), True),
+        (STORE_OUTCOME, Ignore(), False),
+        (STORE_OUTCOME, KeyError(), False),
+        ("other", Ignore(WAITS_AGAIN), False),
+    ],
 )
 def test_outcome_that_is_postponed_again_delays_the_next_attempt(reader, monkeypatch, name, error, is_postponed):
     monkeypatch.setattr(Request, "on_failure", mock.Mock())
@@ -71,6 +78,7 @@ def test_outcome_is_given_back_unless_it_has_started(reader, monkeypatch, has_st
     reader._advance(HOLD_TIME + 0.1)
 
     assert (reader.batch, prefetched.give_back.called) == ((taken, False) if has_started else ([], True))
+    assert ("redelivered" in taken[0].delivery_info) is has_started
 
 
 def test_process_that_is_freed_after_a_give_back_still_goes_to_an_outcome(reader):

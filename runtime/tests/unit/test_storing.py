@@ -294,9 +294,11 @@ def test_exception_that_cannot_be_rebuilt_is_stored_as_celery_reads_it(backend, 
 def test_attribute_that_could_cost_the_outcome_is_none(backend, seen, serializer, value):
     backend.app.conf.task_serializer = serializer
     backend.is_down = True
-    backend.mark_as_failure("task", Declined(7, connection=value), request=run())
+    error = Declined(7, connection=value)
+    error.chain = error.kwargs = value
+    backend.mark_as_failure("task", error, request=run())
 
-    assert vars(Outcome.received(backend, seen.sent[0][1][0]).value) == {"order": 7, "connection": None}
+    assert vars(Outcome.received(backend, seen.sent[0][1][0]).value) == {"order": 7, "connection": None, "chain": None, "kwargs": None}
 
 
 @pytest.mark.parametrize(

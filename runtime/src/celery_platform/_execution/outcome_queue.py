@@ -30,6 +30,7 @@ from celery_platform._core.constants import STORE_OUTCOME
 from celery_platform._core.layout import OUTCOMES, PRIORITIES, list_key, times_key
 from celery_platform._dead_letters.selection import store_for
 from celery_platform._execution import prefetched
+from celery_platform._results.postponed import WAITS_AGAIN
 from celery_platform.settings import Settings
 
 if TYPE_CHECKING:
@@ -61,7 +62,8 @@ class _OutcomeRequest(Request):
     postponed_at = -math.inf
 
     def on_failure(self, exc_info: Any, *args: Any, **kwargs: Any) -> Any:
-        if self.name == STORE_OUTCOME and isinstance(outcomes.exception_of(exc_info), Ignore):
+        error = outcomes.exception_of(exc_info)
+        if self.name == STORE_OUTCOME and isinstance(error, Ignore) and WAITS_AGAIN in error.args:
             _OutcomeRequest.postponed_at = time.monotonic()
         return super().on_failure(exc_info, *args, **kwargs)
 
@@ -144,6 +146,9 @@ class _Reader(bootsteps.StartStopStep):
         self.batch = [message for message in self.batch if message not in unstarted]
         # RabbitMQ has requeued the messages of a closed channel, so copies would be duplicates.
         if unstarted and getattr(self.channel, "is_open", True):
+            for message in unstarted:
+                # RabbitMQ would count each requeue towards its delivery limit. Without this mark, the message is replaced by a copy.
+                message.delivery_info.pop("redelivered", None)
             sender: Any = store_for(self.consumer.app, self.settings)
             prefetched.give_back(sender, OUTCOMES, unstarted)
 
@@ -186,6 +191,9 @@ class _SubscribingReader(_Reader):
             yield self.delivered.pop()
         if self.is_storing:
             yield from super()._messages()
+        # The subscription's message can arrive during those fetches.
+        if self.delivered:
+            yield self.delivered.pop()
 
     def stop(self, consumer: Consumer) -> None:
         subscription, self.subscription = self.subscription, None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import functools
+import math
 import sys
 import time
 from collections.abc import Mapping
@@ -26,6 +27,8 @@ from celery_platform._dead_letters.model import HISTORY_HEADERS
 from celery_platform._results import ordering
 from celery_platform._serialization.keyring import RESULT, TASK, bound_to
 
+#: The reason with which an outcome's task ends if it has sent the outcome back. _execution/outcome_queue.py then waits.
+WAITS_AGAIN = "the outcome waits again"
 #: How often workers that lack a task pass its outcome on. A new release may have removed the task from all of them.
 MAX_PASSES = 20
 #: The attributes of a request without which an outcome would lose its consequences.
@@ -91,8 +94,10 @@ class Outcome:
             raise ValueError("Only the worker that is tested may store its reply")
         with bound_to(RESULT, self.task_id):
             value = backend.encode(backend.encode_result(self.value, self.state))
-            attributes = _serializable(backend.app, vars(self.value)) if isinstance(self.value, BaseException) else None
-            request = self.request and _serializable(backend.app, vars(self.request) | {"_children": None})
+            attributes = None
+            if isinstance(self.value, BaseException):
+                attributes = {name: _portable(backend.app, attribute) for name, attribute in vars(self.value).items()}
+            request = self.request and _fields_of(backend.app, self.request)
         document = {
             "state": self.state,
             "id": self.task_id,
@@ -109,21 +114,24 @@ class Outcome:
         send(backend.app, document)
 
 
-def _serializable(app: Celery, attributes: Mapping[str, Any]) -> dict[str, Any]:
-    """Return attributes with None in place of each value for which the outcome could be refused."""
-    return {name: value if _fits_in_message(app, name, value) else None for name, value in attributes.items()}
+def _fields_of(app: Celery, request: Any) -> dict[str, Any]:
+    """Return the attributes of a request for its outcome's message."""
+    fields: dict[str, Any] = vars(request) | {"_children": None}
+    for name, value in fields.items():
+        if name not in REQUIRED_FIELDS:
+            fields[name] = _portable(app, value, math.inf if name in ("args", "kwargs") else MAX_ATTRIBUTE_SIZE)
+    return fields
 
 
-def _fits_in_message(app: Celery, name: str, value: Any) -> bool:
-    if name in REQUIRED_FIELDS:
-        return True
+def _portable(app: Celery, value: Any, max_size: float = MAX_ATTRIBUTE_SIZE) -> Any:
+    """Return a value, or None if the outcome's message could be refused for it. `max_size` is in bytes."""
     try:
         content_type, encoding, data = serialization.dumps(value, serializer=app.conf.task_serializer)
         # msgpack writes some mappings that it refuses to read.
         serialization.loads(data, content_type, encoding, accept=[content_type])
     except SerializationError:
-        return False
-    return len(data) <= MAX_ATTRIBUTE_SIZE or name in ("args", "kwargs")
+        return None
+    return value if len(data) <= max_size else None
 
 
 def _exception_from(backend: Backend, stored: Any, attributes: Mapping[str, Any] | None) -> Any:

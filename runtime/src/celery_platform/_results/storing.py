@@ -83,9 +83,10 @@ def install(app: Celery) -> None:
             # Another worker has the task's errbacks and backend.
             postponed.send(app, document | {"passes": document["passes"] - 1})
         elif _store_received(self, task.backend if task else app.backend, document):
-            return
-        # _execution/outcome_queue.py then waits before it takes the next outcome.
-        raise Ignore
+            logger.info("Stored the waiting %s state of task %.200r", document["state"], document["id"])
+            # The message has the run's headers, so receivers of `task_success` would take a success for the run's.
+            raise Ignore
+        raise Ignore(postponed.WAITS_AGAIN)
 
 
 def _store_received(carrier: Task, backend: Backend, document: dict[str, Any]) -> bool:
