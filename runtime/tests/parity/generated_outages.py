@@ -103,6 +103,13 @@ def shorten_errback_wait(**_):
         sys.modules["celery_platform._results.storing"].ERRBACK_WAIT = ERRBACK_WAIT
 
 
+@signals.worker_init.connect
+def keep_connections_from_new_processes(**_):
+    """With PyMySQL, a new pool process closes the connection of plain Celery's main process, which then exits."""
+    if generated.USES_DJANGO and not IS_DISTURBED:
+        os.register_at_fork(before=sys.modules["django.db"].connections.close_all)
+
+
 def is_held(case):
     """Return whether a case's run waits for the outage to begin. A time limit would end that wait."""
     return case["call"] not in DISCARDED and case["end"] not in LIMIT_OPTIONS

@@ -1,10 +1,13 @@
 """The tables of layers agree with the code, and decide the order."""
 
 import re
+from collections import defaultdict
 from pathlib import Path
+from pkgutil import resolve_name
 
 import pytest
 from celery import Celery
+from celery.backends.redis import RedisBackend
 
 import celery_platform
 from celery_platform._compat import extensions
@@ -81,3 +84,14 @@ def test_table_orders_mixins_that_are_added_in_another_order(monkeypatch, point)
         extensions.add(point, mixin, app)
 
     assert extensions.extended(point, type("Base", (), {}), app).__mro__[1:4] == (outer, middle, inner)
+
+
+def test_backend_layers_share_only_the_method_names_of_celery():
+    """The layers of all backends are in one class, so a helper would silently replace its namesake in another layer."""
+    owners = defaultdict(list)
+    for name in composition.BACKEND.keys() - {composition.APPLICATION}:
+        for attribute in vars(resolve_name(f"celery_platform.{name}")):
+            owners[attribute].append(name)
+
+    shared = {name for name, layers in owners.items() if len(layers) > 1 and not name.startswith("__")}
+    assert {name for name in shared if not hasattr(RedisBackend, name)} == set()

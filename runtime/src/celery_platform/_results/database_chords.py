@@ -196,7 +196,7 @@ class _DatabaseChords(extensions.Wrapper):
         from django.db import Error
 
         chords.send_body(self, request, partial(chords.joined, self, header), has_failed)
-        _in_transaction(self._chord_rows, partial(self._close_chord, request.group))
+        _in_transaction(self._chord_rows, partial(self._delete_counter, request.group))
         # The chord has ended, so an error must neither fail nor repeat it. `cleanup` deletes the rows that remain.
         with suppress(Error):
             self._delete_rows(self._finished_rows(request.group))
@@ -226,13 +226,13 @@ class _DatabaseChords(extensions.Wrapper):
         self._claim(group_id + FAILED, reporter)
         self._delete_rows(self._finished_rows(group_id))
 
-    def _close_chord(self, group_id: str) -> None:
+    def _delete_counter(self, group_id: str) -> None:
         # The counter comes first, because it is the chord's lock.
         self._chord_rows.filter(group_id=group_id).delete()
         self._delete_rows(self._chord_rows.filter(group_id__in=[group_id + FAILED, group_id + BODY]))
 
     def _delete_chord(self, group_id: str) -> None:
-        _in_transaction(self._chord_rows, partial(self._close_chord, group_id))
+        _in_transaction(self._chord_rows, partial(self._delete_counter, group_id))
         self._delete_rows(self._finished_rows(group_id))
 
     def _delete_rows(self, selected: Any) -> None:
