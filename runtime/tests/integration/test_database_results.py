@@ -69,7 +69,7 @@ def test_result_is_stored_after_a_database_restart(site, redis_url, postgres, pa
         (site.folder / "go").touch()
         wait_for("a waiting outcome", lambda: "waits in the broker" in site.log() or "raised" in site.log(), why=site.log)
         postgres.start()
-        wait_for("the outcome", lambda: site.log().count("succeeded") == 2 or "dead letter" in site.log(), why=site.log)
+        wait_for("the outcome", lambda: "Stored the waiting" in site.log() or "dead letter" in site.log(), why=site.log)
     assert "dead letter" not in site.log()
     setup = "import django; django.setup(); " if library == "django" else ""
     assert site.run("python", "-c", f"{setup}from shop import app; print(app.AsyncResult({id!r}).result)").stdout == "7\n"

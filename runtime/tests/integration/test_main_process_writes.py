@@ -1,7 +1,6 @@
 """The states that a worker's main process stores, while PostgreSQL restarts or is read-only."""
 
 import json
-import re
 import signal
 import subprocess
 from contextlib import contextmanager
@@ -157,7 +156,7 @@ class Shop:
     def wait_for_postponed_outcomes(self):
         def is_empty():
             log = self.site.log()
-            return log.count("waits in the broker") == len(re.findall(r"store_outcome\[.*\] succeeded", log))
+            return log.count("waits in the broker") == log.count("Stored the waiting")
 
         wait_for("the postponed outcomes", is_empty, why=self.site.log)
 

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from celery_platform._core.constants import STORE_OUTCOME
+from celery_platform._results import conditional
 from support.brokers import lasting_redis
 from support.shop import use_broker
 from support.sites import Site, cli, free_port, wait_for
@@ -328,3 +329,22 @@ def test_errback_gets_the_exception_and_the_request_after_an_outage(site: Site, 
 
     assert errbacks.read_text() == "Declined('order 7 was declined') 7 north charge\n"
     assert ("waits in the broker" in site.log()) == bool(limit)
+
+
+@pytest.mark.parametrize("port", ["redis"], indirect=True)
+def test_retry_does_not_replace_a_success_that_is_stored_after_its_check(site: Site, port: int, tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(conditional, "_in_worker", True)
+    app = site.producer()
+    backend = conditional.ConditionalBackend(app=app, url=f"redis://127.0.0.1:{port}/1")
+    decode = backend.decode_result
+
+    def decode_while_the_next_run_succeeds(stored):
+        app.backend.mark_as_done("task", "value")
+        return decode(stored)
+
+    with lasting_redis(port, tmp_path):
+        app.backend.mark_as_started("task")
+        backend.decode_result = decode_while_the_next_run_succeeds
+        backend.mark_as_retry("task", KeyError())
+
+        assert app.backend.get_state("task") == "SUCCESS"

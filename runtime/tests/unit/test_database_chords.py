@@ -378,3 +378,18 @@ def test_newest_of_several_waiting_successes_stays():
         backend._store_or_postpone(Outcome("SUCCESS", "task", age, None, {}, due=time.time() - age, is_late=True))
         results.append(backend.get_task_meta("task", cache=False)["result"])
     assert results == [30, 20, 20]
+
+
+@with_django
+def test_waiting_retry_locks_the_state_before_it_reads_it():
+    from django.db import connection
+    from django.test.utils import CaptureQueriesContext
+
+    plain = Chord("a").backend
+    backend = extensions.subclass(type(plain), [storing._StoringBackend])(app=plain.app)
+    with CaptureQueriesContext(connection) as queries:
+        backend._store_or_postpone(Outcome("RETRY", "task", KeyError(), None, {}, is_late=True))
+
+    verbs = [query["sql"].split()[0] for query in queries]
+    assert (verbs[:2], verbs.index("COMMIT")) == (["BEGIN", "UPDATE"], len(verbs) - 1)
+    assert backend.get_state("task") == "RETRY"

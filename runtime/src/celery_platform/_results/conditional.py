@@ -102,15 +102,21 @@ class ConditionalBackend(RedisBackend):
         expires = (getattr(self, "failure_expires", self.expires) if state == states.FAILURE else self.expires) or 0
         is_small = len(value) <= MAX_SIZE
         stored = self._run(key, value, expires, self._written[1] if self._written[0] == key else b"") if is_small else False
-        if stored is not None:
-            current = (self.decode_result(stored) if stored else self._get_task_meta_for(task_id))["status"]
-            if current == states.SUCCESS:
+        if stored is False and is_small and self._can_script:
+            # The connection may have been from before a restart, after which waiting outcomes are stored side by side.
+            stored = self._run(key, value, expires, b"")
+        # Each attempt replaces only the value that was checked, because another run may store its success in between.
+        while stored:
+            if self.decode_result(stored)["status"] == states.SUCCESS:
                 return result
-            if not stored or self._run(key, value, expires) is False:
-                try:
-                    self._set_with_state(key, value, state)
-                except BackendStoreError as error:
-                    raise BackendStoreError(str(error), state=state, task_id=task_id) from error
+            stored = self._run(key, value, expires, stored)
+        if stored is not None:
+            if self._get_task_meta_for(task_id)["status"] == states.SUCCESS:
+                return result
+            try:
+                self._set_with_state(key, value, state)
+            except BackendStoreError as error:
+                raise BackendStoreError(str(error), state=state, task_id=task_id) from error
         if is_small and state != states.SUCCESS:
             self._written = key, value
         return result

@@ -69,6 +69,18 @@ def _in_transaction(rows: Any, work: Callable[[], Any]) -> Any:
         return work()
 
 
+def with_locked_state(model: Any, task_id: str, work: Callable[[], None]) -> None:
+    """Do some work while no other process can store a task's state. `model` is the backend's `TaskModel`."""
+    results = _table(model)
+
+    def lock_and_work() -> None:
+        if not results.filter(task_id=task_id).update(task_id=task_id):
+            results.get_or_create(task_id=task_id)
+        work()
+
+    _in_transaction(results, lock_and_work)
+
+
 class _DatabaseChords(extensions.Wrapper):
     @property
     def _counts_with_django(self) -> bool:

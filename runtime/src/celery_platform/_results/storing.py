@@ -35,6 +35,7 @@ from celery_platform._core.constants import STORE_OUTCOME
 from celery_platform._core.context import assigned
 from celery_platform._core.internal_tasks import InternalTask
 from celery_platform._results import decisions, ordering, postponed
+from celery_platform._results.database_chords import with_locked_state
 from celery_platform._results.decisions import Storing
 from celery_platform._results.postponed import Outcome
 from celery_platform._results.retries import attempt, close_django_connections, has_lost_database, is_outage, no_retries, outage_age
@@ -211,7 +212,11 @@ class _StoringBackend(extensions.Wrapper):
         may_pause = not self._waits_for_errbacks(outcome)
         try:
             with attempt(self, may_pause) if outcome.needs_backend else nullcontext(), assigned(_current, outcome):
-                self._store_in_order(outcome)
+                if outcome.is_late and outcome.state == states.RETRY and hasattr(self, "TaskModel"):
+                    # Another process may be storing the outcome of the next run, which has waited too.
+                    with_locked_state(self.TaskModel, outcome.task_id, partial(self._store_in_order, outcome))
+                else:
+                    self._store_in_order(outcome)
         except Exception as error:
             if not is_outage(self, error):
                 raise
