@@ -17,7 +17,7 @@
 #     stages/flower.yml        celery_monitor, celery_flower, monitoring_proxy
 #     stages/monitoring.yml    host_checks, exporters, log_forwarder, alertmanager, prometheus, dashboards
 #     stages/cleanup.yml       Removes services that have left the inventory
-#     record.yml               Records the deployed settings
+#     record.yml               Records the deployed settings, and ends the notes for the plan or the summary
 - name: Check all settings
   import_playbook: preflight.yml
   vars:

@@ -16,7 +16,7 @@ from ansible.errors import AnsibleActionFail
 from ansible.template import trust_as_template
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.application_variables import of_applications
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.direct.action import AgentAction
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import run_state
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import recording, run_state
 
 #: Templates that those of any role may include.
 SHARED_TEMPLATES = Path(__file__).resolve().parents[2] / "roles/common/templates"
@@ -83,7 +83,10 @@ class ActionModule(AgentAction):
             return {"changed": False, "paths": {}, "diff": []}
         packed = base64.b64encode(zlib.compress(payload.encode("utf-8", "surrogateescape"))).decode()
         arguments = {"payload": packed, "transaction": self._task.args.get("transaction"), "digest": digest}
-        return dict(self._execute_module("celery_platform.stack.config_files", arguments, task_vars=task_vars))
+        result = dict(self._execute_module("celery_platform.stack.config_files", arguments, task_vars=task_vars))
+        if result.get("changed") and not result.get("failed") and recording.counts(self._task) and not self._task.delegate_to:
+            recording.note_files(self._variables["inventory_hostname"], wanted, result["paths"], arguments["transaction"])
+        return result
 
     def _digest(self, payload: str) -> str | None:
         """Return the name of the host's record of these files; None outside site.yml, which alone keeps such records."""

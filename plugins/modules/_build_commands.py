@@ -12,6 +12,8 @@ options:
   application: {description: The application's name., type: str, required: true}
   release: {description: "The release's directory, or a link to it.", type: path, required: true}
   user: {description: The application's account., type: str, required: true}
+  expected: {description: 'For check mode, the number of commands in a release that is not built yet.', type: int, default: 0}
+extends_documentation_fragment: celery_platform.stack.pending_files
 author: Celery Platform
 """
 
@@ -27,13 +29,18 @@ import stat
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.text import printable
 
 from ..module_utils.builds.build_sandbox import own, seal
+from ..module_utils.host import pending_files
 from ..module_utils.host.load_errors import load_advice
 from ..module_utils.host.private_environment import LOGIN
+
+#: The file in a release that shows that its commands have run.
+MARKER = ".built"
 
 
 def _run(command: Sequence[str], copy: Path, number: int) -> None:
@@ -46,17 +53,24 @@ def _run(command: Sequence[str], copy: Path, number: int) -> None:
         raise OSError("\n".join([problem, shown, *load_advice(output)]))
 
 
+def due_commands(release: Path) -> list[str]:
+    """Return a release's commands, unless they have run."""
+    manifest = release / "release.json"
+    # A rollback may select a release of 0.1.0, which has no manifest.
+    if not manifest.exists() or (release / MARKER).exists():
+        return []
+    return list(json.loads(manifest.read_text()).get("build_commands", []))
+
+
 def build(release: Path, user: str, launcher: Sequence[str]) -> int:
     """Run a release's commands through a launcher, unless they have run. Return their number.
 
     Raises:
         OSError: if a command fails. The source is then unchanged.
     """
-    manifest = release / "release.json"
-    # A rollback may select a release of 0.1.0, which has no manifest.
-    commands = json.loads(manifest.read_text()).get("build_commands", []) if manifest.exists() else []
-    source, copy, original, marker = (release / name for name in ("app", ".app.new", ".app.old", ".built"))
-    if not commands or marker.exists():
+    commands = due_commands(release)
+    source, copy, original, marker = (release / name for name in ("app", ".app.new", ".app.old", MARKER))
+    if not commands:
         return 0
     if original.exists():
         # An earlier run was interrupted between the renames and the marker.
@@ -88,7 +102,13 @@ def build(release: Path, user: str, launcher: Sequence[str]) -> int:
 def main() -> None:
     """Run the module."""
     kinds = {"application": "str", "release": "path", "user": "str"}
-    module = AnsibleModule(argument_spec={name: {"type": kind, "required": True} for name, kind in kinds.items()})
+    options: dict[str, Any] = {name: {"type": kind, "required": True} for name, kind in kinds.items()}
+    options |= {"expected": {"type": "int", "default": 0}, **pending_files.OPTION}
+    module = AnsibleModule(argument_spec=options, supports_check_mode=True)
+    if module.check_mode:
+        release = Path(pending_files.files_of(module).real_path(module.params["release"]))
+        count = len(due_commands(release)) if (release / ".complete").exists() else module.params["expected"]
+        module.exit_json(changed=count > 0, commands=count)
     launcher = ["/usr/local/sbin/celery-exec", "--application", module.params["application"]]
     try:
         count = build(Path(module.params["release"]).resolve(), module.params["user"], launcher)

@@ -80,6 +80,10 @@ path:
   description: The directory.
   returned: always
   type: str
+built:
+  description: Whether the release had to be built.
+  returned: success
+  type: bool
 pip_reason:
   description: Why pip installed the dependencies although I(uv=auto).
   returned: if uv is unavailable, or could give another result than pip
@@ -97,9 +101,11 @@ import tarfile
 import traceback
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 from ansible.module_utils.basic import missing_required_lib
 
+from ..module_utils.host import pending_files
 from ..module_utils.host.private_environment import secret_values, take_environment, without_secrets
 from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.releases.failed_builds import record_failure
@@ -124,6 +130,11 @@ def is_release(folder: Path) -> bool:
     return not folder.is_symlink() and has_manifest and (folder / "runtime").is_dir() and bool(RELEASE_NAME.fullmatch(folder.name))
 
 
+def link_target(path: Path, link: Path) -> str:
+    """Return the target with which a link leads to a release's environment."""
+    return os.path.relpath(path / "venv", link.parent)
+
+
 def choose(path: Path, link: Path, check: bool, warn: Callable[[str], None] = print) -> bool:
     """Let a link lead to a release's environment, and remove the releases beside it but the latest; tell whether anything was to do.
 
@@ -136,7 +147,7 @@ def choose(path: Path, link: Path, check: bool, warn: Callable[[str], None] = pr
     Raises:
         OSError: if the link cannot be written, or a folder not removed.
     """
-    target = os.path.relpath(path / "venv", link.parent)
+    target = link_target(path, link)
     others = [folder for folder in path.parent.glob("[!.]*/") if folder != path and is_release(folder)]
     stale = sorted(others, key=lambda folder: ((folder / ".complete").exists(), folder.stat().st_mtime))[:-1]
     differs = not link.is_symlink() or os.readlink(link) != target
@@ -190,7 +201,9 @@ def main() -> None:
 
     path, link = Path(module.params["path"]), module.params["link"]
     changed = not (path / ".complete").exists()
-    result = {"path": str(path)}
+    result: dict[str, Any] = {"path": str(path), "built": changed}
+    if link and module.check_mode:
+        result[pending_files.NAME] = [{"path": link, "state": "link", "target": link_target(path, Path(link))}]
     try:
         if changed and not module.check_mode:
             if module.params["src"]:

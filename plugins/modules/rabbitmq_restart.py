@@ -25,6 +25,7 @@ options:
   port_mapper_files: {description: The files that systemd_units was given for epmd.socket., type: list, elements: path, default: []}
   fault: {description: "A fault from before the run. The node is restarted if it persists. A stopped node keeps its new files.",
     type: str, default: ""}
+extends_documentation_fragment: celery_platform.stack.pending_files
 author: Celery Platform
 """
 
@@ -34,6 +35,10 @@ because:
   returned: success
   type: list
   elements: str
+done:
+  description: The action for the service, which is started, restarted or enabled, or an empty string.
+  returned: success
+  type: str
 """
 
 import os
@@ -42,7 +47,7 @@ import time
 
 from ansible.module_utils.basic import AnsibleModule
 
-from ..module_utils.host import apt_packages, systemctl
+from ..module_utils.host import apt_packages, pending_files, systemctl
 from ..module_utils.host.replaced_libraries import outdated_services
 from ..module_utils.host.service_health import earlier_fault
 from ..module_utils.host.systemd_units import DROP_IN, UNITS, Systemd, UnitError, digest_of
@@ -236,7 +241,8 @@ def converge(module: AnsibleModule, transaction: Transaction) -> dict[str, objec
         bring_up(module, verb)
         transaction.commit()
     since = started(module, service)
-    newer = [file for file in module.params["files"] if os.path.exists(file) and os.stat(file).st_mtime > since]
+    files = pending_files.files_of(module)
+    newer = [file for file in module.params["files"] if files.exists(file) and files.modified(file) > since]
     upgrade = bool(packages) and apt_packages.has_newer(module, *packages)
     replaced = outdated_services() if module.params["if_outdated"] else {}
     outdated = [unit for unit in (service, PORT_MAPPER_SERVICE) if unit in replaced and systemd.manages(unit)]
@@ -245,7 +251,8 @@ def converge(module: AnsibleModule, transaction: Transaction) -> dict[str, objec
         if due:
             restart(module, transaction, upgrade, PORT_MAPPER_SERVICE in outdated)
         transaction.commit()
-    return {"changed": stopped or disabled or due, "because": newer}
+    done = "started" if stopped else "restarted" if due else "enabled" if disabled else ""
+    return {"changed": bool(done), "because": newer, "done": done}
 
 
 def main() -> None:
@@ -262,6 +269,7 @@ def main() -> None:
             "patience": {"type": "int", "default": 120},
             "transaction": {"type": "str", "default": "rabbitmq"},
             "port_mapper_files": {"type": "list", "elements": "path", "default": []},
+            **pending_files.OPTION,
         },
         supports_check_mode=True,
     )

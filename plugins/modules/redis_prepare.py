@@ -33,6 +33,7 @@ fault: {description: "Why the deployed server does not accept connections, or an
 degraded: {description: "A fault that needs no restart, such as full memory, or an empty string.", returned: success, type: str}
 locked_out: {description: Whether the fault is that the server rejects the administrator's passwords., returned: success, type: bool}
 state_removed: {description: Whether a Sentinel's damaged state file was moved away., returned: success, type: bool}
+users_changed: {description: Whether the ACL file was written., returned: success, type: bool}
 """
 
 import os
@@ -43,7 +44,7 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
-from ..module_utils.host import safe_paths
+from ..module_utils.host import pending_files, safe_paths
 from ..module_utils.host.systemd_units import Systemd
 from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.redis import cache_owners
@@ -84,7 +85,7 @@ class Preparation:
         self.client = self._connect() if self.running and not deployed else health.client
         self.fault = health.fault
         self.degraded = degradation(health.client) if health.client and not self.is_sentinel else ""
-        self.changed = self.state_removed = False
+        self.changed = self.state_removed = self.users_changed = False
 
     def _at_previous_address(self, systemd: Systemd) -> Client | None:
         """Return a connection to a healthy server that does not listen on the inventory's address yet."""
@@ -282,7 +283,7 @@ class Preparation:
         # Obsolete users stay in the record until they are gone, so that an interrupted run cannot make them look foreign.
         self.record.managed, self.record.kept = sorted(wanted | obsolete), list(others)
         self.changed |= self.record.write(self.acl, self.check)
-        self.write(self.acl, text)
+        self.users_changed = self.write(self.acl, text)
         if obsolete and not self.check and (self.client or not self.running):
             if self.client:
                 self.client("ACL", "DELUSER", *obsolete)
@@ -291,9 +292,11 @@ class Preparation:
         if present:
             self.module.warn(f"Removed users of {self.service} that are no longer in the inventory: {', '.join(sorted(present))}")
 
-    def write(self, path: str, text: str) -> None:
-        """Write a file that only root and the server can read."""
-        self.changed |= write_file(path, text, (os.getuid(), pwd.getpwnam(self.server["user"]).pw_gid), self.check)
+    def write(self, path: str, text: str) -> bool:
+        """Write a file that only root and the server can read; return whether it differed."""
+        differed = write_file(path, text, (os.getuid(), pwd.getpwnam(self.server["user"]).pw_gid), self.check)
+        self.changed |= differed
+        return differed
 
 
 def watched_masters(path: str) -> list[str]:
@@ -336,7 +339,11 @@ def main() -> None:
         module.fail_json(msg=f"The configuration of {service} was not changed. {error}")
     configured = preparation.managed or preparation.in_use()
     health = {"fault": preparation.fault, "degraded": preparation.degraded, "locked_out": preparation.fault == LOCKED_OUT}
-    module.exit_json(changed=preparation.changed, configured=configured, state_removed=preparation.state_removed, **health)
+    files: dict[str, Any] = {"state_removed": preparation.state_removed, "users_changed": preparation.users_changed}
+    if module.check_mode and preparation.users_changed:
+        # Without the content, which a verbose run would print.
+        files[pending_files.NAME] = [{"path": preparation.acl, "state": "file", "content": None}]
+    module.exit_json(changed=preparation.changed, configured=configured, **files, **health)
 
 
 if __name__ == "__main__":

@@ -83,6 +83,7 @@ options:
             description: Seconds to wait.
             type: int
             default: 60
+extends_documentation_fragment: celery_platform.stack.pending_files
 author: Celery Platform
 """
 
@@ -100,12 +101,19 @@ done:
   description: The action for each unit, which is started, restarted, reloaded, enabled, stopped or removed.
   returned: always
   type: dict
+guessed:
+  description: The units in C(done) whose action depends on a file that the dry run could not compute.
+  returned: in check mode
+  type: list
+  elements: str
 """
 
+import copy
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..module_utils.host import pending_files
 from ..module_utils.host.service_health import FROZEN, earlier_fault, http_fault, repair_warning, resume, unit_fault
 from ..module_utils.host.systemd_units import Systemd, UnitError, digest_of, result_of
 from ..module_utils.host.transactions import Transaction
@@ -119,6 +127,20 @@ def expanded(units: list[dict[str, Any]], systemd: Systemd) -> list[dict[str, An
         others = systemd.brought(unit["name"]) if unit["state"] == "absent" and "*" in unit["name"] else [unit["name"]]
         found += [unit | {"name": name} for name in others if name == unit["name"] or name not in named]
     return found
+
+
+def fingerprints(systemd: Systemd, unit: dict[str, Any]) -> tuple[str, str]:
+    """Return the digests of the files that a service reads when it starts, and when it is reloaded."""
+    return digest_of(unit["files"], systemd.files), digest_of(unit["reload_files"], systemd.files)
+
+
+def is_guess(systemd: Systemd, unit: dict[str, Any]) -> bool:
+    """Return whether a file changes in an unknown way, which could be back to the version that the service has loaded."""
+    if not any(map(systemd.files.is_guessed, unit["files"])):
+        return False
+    present = copy.copy(systemd)
+    present.files = pending_files.DISK
+    return systemd.mark_of_running(unit["name"]) != present.mark(unit["name"], *fingerprints(present, unit))
 
 
 def fault_of(systemd: Systemd, unit: dict[str, Any], rewritten: list[str]) -> str:
@@ -137,7 +159,7 @@ def fault_of(systemd: Systemd, unit: dict[str, Any], rewritten: list[str]) -> st
     own = [*unit["files"], *unit["reload_files"], state["FragmentPath"], *state["DropInPaths"].split()]
     restored = [path for path in rewritten if any(one and f"{path}/".startswith(f"{one}/") for one in own)]
     if systemd.predates(name, restored):
-        unchanged = systemd.mark_of_running(name) == systemd.mark(name, digest_of(unit["files"]), digest_of(unit["reload_files"]))
+        unchanged = systemd.mark_of_running(name) == systemd.mark(name, *fingerprints(systemd, unit))
         return f"{restored[0]} was edited on the host" if unchanged else ""
     return ""
 
@@ -163,7 +185,7 @@ def bring_all(systemd: Systemd, units: list[dict[str, Any]], check: bool) -> dic
         name = unit["name"]
         if unit["state"] in ("started", "kept"):
             kept = unit["state"] == "kept"
-            done[name] = systemd.bring(name, digest_of(unit["files"]), digest_of(unit["reload_files"]), check, kept)
+            done[name] = systemd.bring(name, *fingerprints(systemd, unit), check, kept)
             if unit["ready"] and not check:
                 systemd.wait_until_ready(name, unit["ready"])
             if kept and done[name] and not check:
@@ -220,6 +242,7 @@ def converge(module: AnsibleModule, systemd: Systemd) -> dict[str, Any]:
     units = expanded(module.params["units"], systemd)
     transactions = [Transaction(name) for name in module.params["transaction"]]
     rewritten = [path for transaction in transactions for path in transaction.pending()]
+    rewritten += systemd.files.rewritten(module.params["transaction"])
     faults = {unit["name"]: fault for unit in units if (fault := fault_of(systemd, unit, rewritten))}
     for name, fault in faults.items():
         module.warn(repair_warning(name, fault, module.check_mode))
@@ -236,7 +259,10 @@ def converge(module: AnsibleModule, systemd: Systemd) -> dict[str, Any]:
                 errors.append(f"{earlier_fault(name, fault)}\n{error}")
     if errors:
         raise UnitError("\n".join(errors))
-    return {"changed": bool(done), "done": done}
+    result = {"changed": bool(done), "done": done}
+    if module.check_mode:
+        result["guessed"] = [unit["name"] for unit in healthy if done.get(unit["name"]) == "restarted" and is_guess(systemd, unit)]
+    return result
 
 
 def main() -> None:
@@ -261,6 +287,7 @@ def main() -> None:
         argument_spec={
             "units": {"type": "list", "elements": "dict", "required": True, "options": options},
             "transaction": {"type": "list", "elements": "str", "default": []},
+            **pending_files.OPTION,
         },
         supports_check_mode=True,
     )

@@ -13,6 +13,7 @@ from types import SimpleNamespace
 
 import pytest
 import redis
+from ansible_collections.celery_platform.stack.plugins.module_utils.host import pending_files
 from ansible_collections.celery_platform.stack.plugins.module_utils.probes import redis_setup as redis_inspect
 from ansible_collections.celery_platform.stack.plugins.module_utils.redis.acl import Record, generated, parse_users
 from ansible_collections.celery_platform.stack.plugins.module_utils.redis.client import RedisError, connect
@@ -238,6 +239,19 @@ def test_invalid_live_value_fails_and_immutable_one_needs_a_restart(host):
     host.config.write_text("databases 32\ntimeout 7\n")
     live.settings()
     assert ([reason.split(":")[0] for reason in live.restart], live.changed) == (["databases"], ["timeout"])
+
+
+def test_dry_run_learns_from_the_server_which_settings_need_a_restart_and_sets_none(host):
+    host.write(f"requirepass {SECRET}")
+    host.start()
+    pending = {"path": str(host.config), "state": "file", "content": "timeout 7\ndatabases 32\nmaxmemory 5mb\ntcp-backlog 9\n"}
+    module = host.module(check=True, settings=[str(host.config)], unwritten_files=pending_files.pack([pending]))
+    live, before = redis_live.Live(connect(host.server), module), host.client().config_get()
+
+    live.settings()
+
+    assert ([reason.split(":")[0] for reason in live.restart], live.changed) == (["databases", "tcp-backlog"], ["timeout", "maxmemory"])
+    assert host.client().config_get() == before
 
 
 @pytest.mark.parametrize(

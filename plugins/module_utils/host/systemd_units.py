@@ -30,6 +30,7 @@ from .ownership import (
     report_removed,
     takeover_record,
 )
+from .pending_files import DISK, Files, files_of
 
 if TYPE_CHECKING:
     from ansible.module_utils.basic import AnsibleModule
@@ -101,7 +102,7 @@ def digest(*parts: str | bytes) -> str:
     return total.hexdigest()[:DIGITS]
 
 
-def digest_of(paths: list[str]) -> str:
+def digest_of(paths: list[str], files: Files = DISK) -> str:
     """Return a digest of paths: of files the contents, of folders all that is in them, of links the target; none need exist.
 
     What Python compiles for itself does not count.
@@ -109,12 +110,12 @@ def digest_of(paths: list[str]) -> str:
     parts: list[str | bytes] = []
     for path in paths:
         parts.append(path)
-        if os.path.islink(path):
-            parts.append(os.readlink(path))
-        if os.path.isdir(path) and not os.path.islink(path):
-            parts.append(digest_of([os.path.join(path, name) for name in sorted(os.listdir(path)) if name != "__pycache__"]))
-        elif os.path.isfile(path):
-            parts.append(safe_paths.read_bytes(path))
+        if files.is_link(path):
+            parts.append(files.read_link(path))
+        if files.is_directory(path) and not files.is_link(path):
+            parts.append(digest_of([os.path.join(path, name) for name in files.names(path) if name != "__pycache__"], files))
+        elif files.is_file(path):
+            parts.append(files.read_bytes(path))
     return digest(*parts)
 
 
@@ -194,6 +195,8 @@ class Systemd:
         self.removed: list[str] = []
         #: Runs systemctl. Its answers are reused only after `queries.remember()`.
         self.queries = systemctl.Queries(module)
+        #: The files from which marks are computed. In a dry run, they include the changes that it has left out.
+        self.files = files_of(module)
 
     def __call__(self, *arguments: str) -> tuple[int, str]:
         """Run systemctl and return its exit status and output."""
@@ -230,13 +233,22 @@ class Systemd:
 
     def mark(self, unit: str, fingerprint: str, reloaded: str = "") -> str:
         """Return the mark of a service that was started, and last reloaded, with all that is wanted now."""
-        return self._mark(self.show(unit), fingerprint, reloaded)
+        return self._mark(unit, self.show(unit), fingerprint, reloaded)
 
-    @staticmethod
-    def _mark(state: dict[str, str], fingerprint: str, reloaded: str) -> str:
-        paths = [state["FragmentPath"], *state["DropInPaths"].split()]
+    def _files_of(self, unit: str, state: dict[str, str]) -> list[str]:
+        """Return a unit's file and drop-ins. A dry run has not reloaded systemd, so it looks for those that a reload would find."""
+        drop_ins = state["DropInPaths"].split()
+        if self.files is not DISK:
+            folder = f"{self._units}/{unit}.d"
+            found = [*drop_ins, *(f"{folder}/{name}" for name in self.files.names(folder) if name.endswith(".conf"))]
+            by_name = {os.path.basename(path): path for path in found if self.files.exists(path)}
+            drop_ins = [by_name[name] for name in sorted(by_name)]
+        return [state["FragmentPath"], *drop_ins]
+
+    def _mark(self, unit: str, state: dict[str, str], fingerprint: str, reloaded: str) -> str:
+        paths = self._files_of(unit, state)
         own = [path for path in paths if path and os.path.basename(path) not in (DROP_IN, SWITCH_DROP_IN)]
-        return f"{digest(fingerprint, digest_of(own))}.{digest(reloaded)}"
+        return f"{digest(fingerprint, digest_of(own, self.files))}.{digest(reloaded)}"
 
     def expect(self, unit: str, mark: str) -> bool:
         """Make a unit leave a mark whenever it starts; return whether systemd must reload its files."""
@@ -278,7 +290,7 @@ class Systemd:
             UnitError: if it does not come up.
         """
         state = self.show(unit)
-        wanted = self._mark(state, fingerprint, reloaded)
+        wanted = self._mark(unit, state, fingerprint, reloaded)
         if not check and self.expect(unit, wanted):
             self("daemon-reload")
             state = self.show(unit)
@@ -327,7 +339,11 @@ class Systemd:
     def predates(self, unit: str, paths: Sequence[str]) -> bool:
         """Return whether one of these files was written after the service was last started or reloaded by `bring`."""
         mark = self._mark_path(unit)
-        return os.path.islink(mark) and any(os.lstat(path).st_mtime > os.lstat(mark).st_mtime for path in paths if os.path.lexists(path))
+        if not os.path.islink(mark):
+            return False
+        if any(map(self.files.is_pending, paths)):
+            return True
+        return any(os.lstat(path).st_mtime > os.lstat(mark).st_mtime for path in paths if os.path.lexists(path))
 
     def invalidate(self, unit: str) -> None:
         """Make `bring` restart a service even if its files are unchanged."""

@@ -325,13 +325,6 @@ def plain(value: str) -> str:
     return str(int(size[1]) * UNITS[size[2] or ""]) if size else value
 
 
-def lines_of(path: str) -> Iterator[list[str]]:
-    """Yield the words of each line of a configuration file that says something."""
-    for line in safe_paths.read_text(path).split("\n"):
-        if line.strip() and not line.startswith("#"):
-            yield words_of(line)
-
-
 def configuration(*paths: str, lenient: bool = False) -> list[tuple[str, list[str], str]]:
     """Return the name, arguments and text of each directive in the files that exist, with their `include` directives expanded.
 

@@ -77,7 +77,7 @@ class Activation:
             self._switch.complete(history, fallback)
 
     def outlook(self) -> dict[str, Any]:
-        """Return the results `finishing`, `pending` and `problem` of an activation."""
+        """Return the results `finishing`, `pending`, `problem` and `services` of an activation."""
         found = self._services.read()
         awaited: dict[str, str] = {}
         pending = ""
@@ -87,7 +87,12 @@ class Activation:
             obsolete = set(linked_units(self._revisions.application)) - self._revisions.running_units().keys()
             if awaited or obsolete or self._has_untested_workers:
                 pending = "now" if self._services.holds_up_other_hosts(found) else "later"
-        return {"finishing": self._services.describe(found, awaited), "pending": pending, "problem": self._failures.problem}
+        return {
+            "finishing": self._services.describe(found, awaited),
+            "pending": pending,
+            "problem": self._failures.problem,
+            "services": self._services.states(found),
+        }
 
     def _begin(self, history: History) -> Attempt:
         attempt = switch_history.begin(self._revisions, history, self._module.params)

@@ -54,6 +54,17 @@ def remove_others(top: str, keep: list[str], systemd: Systemd, check: bool) -> l
     return gone
 
 
+def units_of_application(name: str) -> list[str]:
+    """Return the services and timers that the removal of an application stops."""
+    return [*linked_units(name), *timers.unwanted(name)]
+
+
+def producer_drop_ins(name: str) -> dict[str, str]:
+    """Return the drop-ins that configure an application's producers, by unit."""
+    paths = sorted(glob.glob(f"{UNITS}/*.d/celery-producer-{name}.conf"))
+    return {os.path.basename(os.path.dirname(path)).removesuffix(".d"): path for path in paths}
+
+
 def remove_producers(keep: list[str], systemd: Systemd, check: bool) -> list[str]:
     """Remove the producer configuration of all applications except those in `keep`; return the applications' names.
 
@@ -67,10 +78,10 @@ def remove_producers(keep: list[str], systemd: Systemd, check: bool) -> list[str
     # The runtime package proves that a role wrote both directories of an application.
     gone = sorted({path.split("/")[-2] for path in glob.glob(f"{PRODUCERS[1]}/*/celery_platform")} - set(keep))
     for name in [] if check else gone:
-        for path in sorted(glob.glob(f"{UNITS}/*.d/celery-producer-{name}.conf")):
+        for unit, path in producer_drop_ins(name).items():
             systemd.discard(path)
             systemd("daemon-reload")
-            systemd.restart(os.path.basename(os.path.dirname(path)).removesuffix(".d"))
+            systemd.restart(unit)
         systemd.discard(*(os.path.join(folder, name) for folder in PRODUCERS))
     if gone and not check and not keep:
         systemd.discard(PRODUCER_EXEC)

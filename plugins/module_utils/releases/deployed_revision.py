@@ -8,6 +8,7 @@ import hashlib
 import json
 import os
 import re
+import shlex
 import socket
 from contextlib import suppress
 from pathlib import Path
@@ -16,7 +17,7 @@ from urllib.parse import urlsplit
 
 from ..formats.layout import KEY_ID_SIZE
 from ..formats.release_files import KEPT_ARCHIVE
-from ..host import safe_paths
+from ..host.pending_files import DISK, Files
 from ..host.text import printable
 from ..upgrades import old_formats
 from .release_history import HISTORY_FILE
@@ -36,6 +37,23 @@ def key_ids(keys: str) -> list[str]:
     return [hashlib.sha256(base64.urlsafe_b64decode(key + "=" * (-len(key) % 4))).digest()[:KEY_ID_SIZE].hex() for key in encoded]
 
 
+def _assignments(text: str) -> dict[str, str]:
+    return {name: re.sub(r"\\([\s\S])", r"\1", double) or single or bare for name, double, single, bare in ASSIGNMENT.findall(text)}
+
+
+def differences(old: Revision, new: Revision) -> dict[str, dict[str, str]]:
+    """Return the `variables` and the `secrets` that are `added`, `changed` or `removed`, by name; {} if a revision is damaged."""
+
+    def compare(before: dict[str, str], after: dict[str, str]) -> dict[str, str]:
+        found = {name: "changed" if name in before else "added" for name, value in after.items() if before.get(name) != value}
+        return found | {name: "removed" for name in before if name not in after}
+
+    try:
+        return {"variables": compare(old.variables(), new.variables()), "secrets": compare(old.secrets(), new.secrets())}
+    except (OSError, ValueError):
+        return {}
+
+
 def _addresses(host: str) -> list[str]:
     try:
         return sorted({str(found[4][0]) for found in socket.getaddrinfo(host, None)})
@@ -46,20 +64,27 @@ def _addresses(host: str) -> list[str]:
 class Revision:
     """A directory with `celery.env` and `credentials`. Methods raise OSError if it cannot be read, and ValueError if it is damaged."""
 
-    def __init__(self, directory: str) -> None:
+    def __init__(self, directory: str, files: Files = DISK) -> None:
         self.directory = Path(directory)
+        self._files = files
 
     def text(self, name: str) -> str:
         """Return the content of a file; '' if it does not exist."""
-        path = self.directory / name
-        return safe_paths.read_text(path) if path.exists() else ""
+        path = str(self.directory / name)
+        return self._files.read_text(path) if self._files.exists(path) else ""
 
     def variables(self) -> dict[str, str]:
         """Return the environment variables that are not secret."""
-        return {
-            name: re.sub(r"\\([\s\S])", r"\1", double) or single or bare
-            for name, double, single, bare in ASSIGNMENT.findall(self.text("celery.env"))
-        }
+        return _assignments(self.text("celery.env"))
+
+    def secrets(self) -> dict[str, str]:
+        """Return the secret environment variables and the credentials, by name."""
+        names = self._files.names(str(self.directory / "credentials"))
+        found = {name: self.text(f"credentials/{name}") for name in names}
+        # A container has its secret variables in this credential, as lines of the form `export NAME=VALUE`.
+        if not self._files.exists(str(self.directory / "secret.env")):
+            found |= dict(word.partition("=")[::2] for word in shlex.split(found.pop("environment", ""))[1::2])
+        return found | _assignments(self.text("secret.env"))
 
     def settings(self) -> dict[str, str]:
         """Return the runtime package's settings by name."""

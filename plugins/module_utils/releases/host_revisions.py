@@ -8,6 +8,7 @@ import shutil
 from ansible.module_utils.basic import AnsibleModule
 
 from ..host import safe_paths
+from ..host.pending_files import files_of
 from ..host.systemd_units import DRAINED, Systemd
 from .release_history import History
 from .release_pruning import prune
@@ -33,9 +34,11 @@ class HostRevisions:
         self.current = os.path.join(self.top, "current")
         #: The directory to which the roles write the wanted revision.
         self.next = os.path.join(self.top, "next")
-        self._paths = list(contents_of(self.next, module.params["contents"]))
+        #: In a dry run, `next` is complete only in this view.
+        self.files = files_of(module)
+        self._paths = list(contents_of(self.next, module.params["contents"], self.files))
         #: The digest of the wanted revision.
-        self.wanted = identity(self.next, self._paths)
+        self.wanted = identity(self.next, self._paths, self.files)
 
     def folder(self, revision: str) -> str:
         """Return the directory of a revision."""
@@ -49,11 +52,11 @@ class HostRevisions:
 
     def release(self) -> str:
         """Return the name of the wanted revision's release."""
-        return os.path.basename(os.path.realpath(os.path.join(self.next, RELEASE)))
+        return os.path.basename(self.files.real_path(os.path.join(self.next, RELEASE)))
 
     def new_release(self) -> bool:
         """Return whether the wanted revision has another release than the current revision."""
-        return os.path.realpath(os.path.join(self.next, RELEASE)) != os.path.realpath(os.path.join(self.current, RELEASE))
+        return self.files.real_path(os.path.join(self.next, RELEASE)) != os.path.realpath(os.path.join(self.current, RELEASE))
 
     def new_revision(self) -> bool:
         """Return whether the wanted revision differs from the current revision."""
@@ -65,7 +68,7 @@ class HostRevisions:
 
     def remove_stale_files(self) -> list[str]:
         """Remove the files of earlier runs that no longer belong to the wanted revision, except in check mode. Return their paths."""
-        stale = sorted(set(contents_of(self.next, ["*"])) - set(self._paths))
+        stale = sorted(set(contents_of(self.next, ["*"], self.files)) - set(self._paths))
         if not self._module.check_mode:
             for path in stale:
                 safe_paths.remove(os.path.join(self.next, path))

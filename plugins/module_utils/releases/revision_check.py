@@ -74,7 +74,7 @@ class RevisionCheck:
         done = self._revisions.load_history().commands
         if done is None:
             return not keeps_release
-        reason = deploy_commands.reason_to_run(wanted, done, self._revisions.current, self._revisions.next)
+        reason = deploy_commands.reason_to_run(wanted, done, self._revisions.current, self._revisions.next, self._revisions.files)
         if reason and keeps_release:
             # The inventory's commands may belong to a newer release than the one that runs.
             self._module.warn(

@@ -9,10 +9,12 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..host import pending_files
 from ..host.systemd_units import Systemd, UnitError
 from ..upgrades import steps as upgrades
 from .activation import Activation
-from .application_removal import remove_others, remove_producers
+from .application_removal import producer_drop_ins, remove_others, remove_producers, units_of_application
+from .deployed_revision import Revision, differences
 from .host_revisions import HostRevisions
 from .restoration import Restoration
 from .revision_check import RevisionCheck
@@ -77,12 +79,17 @@ def apply(module: AnsibleModule, systemd: Systemd) -> Result:
 def _remove(module: AnsibleModule, systemd: Systemd) -> Result:
     params = module.params
     removed = []
+    done: dict[str, str] = {}
     if params["keep"] is not None:
+        for name in remove_others(params["path"], params["keep"], systemd, check=True):
+            done |= dict.fromkeys(units_of_application(name), "removed")
         removed += remove_others(params["path"], params["keep"], systemd, module.check_mode)
     if params["keep_producers"] is not None:
+        for name in remove_producers(params["keep_producers"], systemd, check=True):
+            done |= {unit: "restarted" for unit in producer_drop_ins(name) if systemd.show(unit)["ActiveState"] == "active"}
         for name in remove_producers(params["keep_producers"], systemd, module.check_mode):
             removed.append(f"{name} (producers)")
-    return {"changed": bool(removed), "removed": removed}
+    return {"changed": bool(removed), "removed": removed, "done": done}
 
 
 def _check(module: AnsibleModule, systemd: Systemd) -> Result:
@@ -91,7 +98,9 @@ def _check(module: AnsibleModule, systemd: Systemd) -> Result:
     check = RevisionCheck(module, systemd, revisions)
     stale = revisions.remove_stale_files()
     result = _describe(revisions)
-    if not module.check_mode:
+    if module.check_mode:
+        result[pending_files.NAME] = [{"path": f"{revisions.next}/{path}", "state": "absent"} for path in stale]
+    else:
         upgrades.before_check(params["path"], revisions.application)
         # Before the migration, no revision protects the running release from pruning.
         if upgrades.needs_migration(params["path"]) or params["rollback"] or not params["releases"]:
@@ -111,7 +120,10 @@ def _check(module: AnsibleModule, systemd: Systemd) -> Result:
 def _activate(module: AnsibleModule, systemd: Systemd) -> Result:
     revisions = HostRevisions(module, systemd)
     result = _describe(revisions)
-    switches = revisions.new_revision() or upgrades.needs_migration(module.params["path"])
+    result["migrates"] = upgrades.needs_migration(module.params["path"])
+    switches = revisions.new_revision() or result["migrates"]
+    if revisions.new_revision() and revisions.running():
+        result["differences"] = differences(Revision(revisions.current), Revision(revisions.next, revisions.files))
     switch = RevisionSwitch(module, systemd, revisions)
     if module.check_mode:
         done = switch.planned()

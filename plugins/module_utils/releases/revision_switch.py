@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Iterator
 
 from ansible.module_utils.basic import AnsibleModule
 
 from ..host.ownership import UNITS
+from ..host.pending_files import DISK, Entry
 from ..host.systemd_units import Systemd, remove_files, replace_link
 from ..upgrades import steps as upgrades
 from . import timers
@@ -29,8 +31,28 @@ class RevisionSwitch:
         self.goes_back: bool = module.params.get("rollback") == "back"
 
     def planned(self) -> dict[str, str]:
-        """Return the action that each unit of the current revision needs."""
-        return self.services.plan(is_drained()) | timers.stopped(self._systemd, self._revisions.current)
+        """Return what `to` would do with each unit for the wanted revision. From then on, `systemd` sees the files of that switch."""
+        revisions = self._revisions
+        files = self._systemd.files = revisions.files.after(*self._pending_switch())
+        services = self.services.plan(is_drained()) | self.services.removals(self.services.read())
+        removed_timers = dict.fromkeys(timers.unwanted(revisions.application, revisions.current, files), "removed")
+        return services | removed_timers | timers.stopped(self._systemd, revisions.current, files)
+
+    def _pending_switch(self) -> Iterator[Entry]:
+        """Yield the changes of files by which a switch affects the marks of running services."""
+        revisions = self._revisions
+        if not revisions.new_revision():
+            return
+        yield {"path": revisions.current, "state": "link", "target": revisions.next}
+        wanted = units_of(revisions.next, revisions.files)
+        for unit, name in revisions.running_units().items():
+            if unit not in wanted or not (name.endswith(".container") or wanted[unit] != name):
+                continue
+            # systemd runs a container from a file that it generates at each reload.
+            new = revisions.files.read_bytes(f"{revisions.next}/units/{wanted[unit]}")
+            is_same = new == DISK.read_bytes(f"{revisions.current}/units/{name}")
+            if not is_same and (generated := self._systemd.show(unit)["FragmentPath"]):
+                yield {"path": generated, "state": "file", "content": None}
 
     def to(self, revision: str, undo: bool = False) -> dict[str, str]:
         """Make a revision current, and queue the restarts of its services. Return the action for each unit.

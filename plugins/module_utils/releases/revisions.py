@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from ..host import safe_paths
 from ..host.drop_ins import PLATFORM
 from ..host.ownership import CONTAINERS, UNITS, container_of, links_to_revision
+from ..host.pending_files import DISK, Files
 from ..host.systemd_units import SERVICE_KINDS, Systemd, digest, remove_files, replace_link
 from . import overlap_units
 
@@ -33,32 +33,32 @@ def locked() -> Iterator[None]:
         yield
 
 
-def contents_of(folder: str, patterns: list[str]) -> Iterator[str]:
+def contents_of(folder: str, patterns: list[str], files: Files = DISK) -> Iterator[str]:
     """Yield the relative paths of the files and links below a folder that match a pattern, in a fixed order."""
-    for top, folders, files in os.walk(folder):
-        for name in sorted(files + [name for name in folders if os.path.islink(os.path.join(top, name))]):
+    for top, folders, others in files.walk(folder):
+        for name in sorted(others + [name for name in folders if files.is_link(os.path.join(top, name))]):
             path = os.path.relpath(os.path.join(top, name), folder)
             if any(fnmatch.fnmatch(path, pattern) for pattern in patterns):
                 yield path
 
 
-def identity(folder: str, paths: list[str]) -> str:
+def identity(folder: str, paths: list[str], files: Files = DISK) -> str:
     """Return a digest of the names, contents and modes of files, and of the targets of links."""
     parts: list[str | bytes] = []
     for path in sorted(paths):
         full = os.path.join(folder, path)
         parts.append(path)
-        if os.path.islink(full):
-            parts.append(os.readlink(full))
+        if files.is_link(full):
+            parts.append(files.read_link(full))
         else:
-            with safe_paths.open_file(full) as file:
-                parts += [f"{os.fstat(file.fileno()).st_mode:o}", file.read()]
+            parts += [f"{files.mode(full):o}", files.read_bytes(full)]
     return digest(*parts)
 
 
-def shared_digest(revision: str) -> str:
+def shared_digest(revision: str, files: Files = DISK) -> str:
     """Return a digest of the files in a revision's directory that all services share: everything except the units."""
-    return identity(revision, [path for path in contents_of(revision, ["*"]) if not path.startswith(("units/", f"{TIMERS}/"))])
+    paths = [path for path in contents_of(revision, ["*"], files) if not path.startswith(("units/", f"{TIMERS}/"))]
+    return identity(revision, paths, files)
 
 
 def settings_digest(revision: str) -> str:
@@ -78,11 +78,9 @@ def unit_of(path: str) -> str:
     return f"{os.path.splitext(os.path.basename(path))[0]}.service"
 
 
-def units_of(revision: str) -> dict[str, str]:
+def units_of(revision: str, files: Files = DISK) -> dict[str, str]:
     """Return the unit files in a revision's directory, by unit name."""
-    folder = os.path.join(revision, "units")
-    names = os.listdir(folder) if os.path.isdir(folder) else []
-    return {unit_of(name): name for name in sorted(names)}
+    return {unit_of(name): name for name in files.names(os.path.join(revision, "units"))}
 
 
 def has_started(systemd: Systemd, revision: str) -> bool:

@@ -109,8 +109,9 @@ class Services:
 
     def plan(self, drained: bool) -> dict[str, str]:
         """Return the units of the current revision that must be `started` or `restarted`."""
-        shared, planned = shared_digest(self._current), {}
-        for unit, service in read_services(self._systemd, units_of(self._current)).items():
+        files = self._systemd.files
+        shared, planned = shared_digest(self._current, files), {}
+        for unit, service in read_services(self._systemd, units_of(self._current, files)).items():
             if service.is_active:
                 # A process that was starting during the switch may have read the old revision, and left the new mark.
                 uncertain = unit in self._before and not self._before[unit].is_active
@@ -120,6 +121,16 @@ class Services:
             elif service["ActiveState"] in ("failed", "activating") or not (drained or self.restart_is_queued(service)):
                 planned[unit] = "started"
         return planned
+
+    def removals(self, found: dict[str, Service]) -> dict[str, str]:
+        """Return the action for each service that the current revision lacks."""
+        units = units_of(self._current, self._systemd.files)
+        return {unit: "removed" for unit in found if unit not in units and unit == original_of(unit)}
+
+    def states(self, found: dict[str, Service]) -> dict[str, str]:
+        """Return the state of each unit of the current revision: `finishing`, or systemd's ActiveState."""
+        units = [unit for unit in units_of(self._current) if unit in found]
+        return {unit: "finishing" if self.record.is_finishing(found[unit]) else found[unit]["ActiveState"] for unit in units}
 
     def restart_is_queued(self, service: Service) -> bool:
         """Return whether systemd will start a stopping service again."""
@@ -149,7 +160,7 @@ class Services:
         if done:
             self._systemd("reset-failed", *done)
         self._queue("restart", done)
-        return done | {unit: "removed" for unit in obsolete if unit == original_of(unit)}
+        return done | self.removals(found)
 
     def wait_until_serving(self, units: Collection[str], patience: float = BROKER_PATIENCE) -> None:
         """Wait until each unit has started, or is finishing its tasks with a copy in its place if it may have a copy.

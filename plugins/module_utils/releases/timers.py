@@ -11,12 +11,13 @@ from ansible.module_utils.basic import AnsibleModule
 
 from ..host import ownership
 from ..host.drop_ins import PLATFORM
+from ..host.pending_files import DISK, Files
 from ..host.systemd_units import Systemd, UnitError, replace_link
 from .revisions import TIMERS
 
 
-def _timers_of(revision: str) -> list[str]:
-    return sorted(path.name for path in Path(revision, TIMERS).glob("*.timer"))
+def _timers_of(revision: str, files: Files = DISK) -> list[str]:
+    return [name for name in files.names(os.path.join(revision, TIMERS)) if name.endswith(".timer")]
 
 
 def _linked(application: str) -> list[str]:
@@ -44,10 +45,15 @@ def check_schedules(module: AnsibleModule, revision: str) -> None:
                 )
 
 
+def unwanted(application: str, kept_revision: str = "", files: Files = DISK) -> list[str]:
+    """Return the application's timers, except those of a revision."""
+    kept = _timers_of(kept_revision, files) if kept_revision else []
+    return [timer for timer in _linked(application) if timer not in kept]
+
+
 def remove(systemd: Systemd, application: str, kept_revision: str = "") -> dict[str, str]:
     """Stop and remove the application's timers and their running commands, except those of a revision. Return the action by unit."""
-    kept = _timers_of(kept_revision) if kept_revision else []
-    obsolete = [timer for timer in _linked(application) if timer not in kept]
+    obsolete = unwanted(application, kept_revision)
     for timer in obsolete:
         service = f"{ownership.UNITS}/{_service_of(timer)}"
         systemd("stop", timer, _service_of(timer))
@@ -72,9 +78,9 @@ def link(revision: str) -> None:
         replace_link(f"{ownership.UNITS}/timers.target.wants/{timer}", f"{ownership.UNITS}/{timer}")
 
 
-def stopped(systemd: Systemd, revision: str) -> dict[str, str]:
+def stopped(systemd: Systemd, revision: str, files: Files = DISK) -> dict[str, str]:
     """Return the action for each timer of a revision that is not active."""
-    return {timer: "started" for timer in _timers_of(revision) if systemd.show(timer).get("ActiveState") != "active"}
+    return {timer: "started" for timer in _timers_of(revision, files) if systemd.show(timer).get("ActiveState") != "active"}
 
 
 def start(systemd: Systemd, revision: str) -> dict[str, str]:

@@ -1,6 +1,7 @@
 """The base class of actions that run the collection's modules through the agent, instead of packing and sending each of them.
 
 Ansible still prepares the arguments and parses the result. Only the two steps between those are replaced, and only where the agent fits.
+All these modules pass through here, so this is also where a deploy takes the notes for its plan or summary.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from ...module_utils.remote.agent import PROFILE
 from .. import ansible_patches, remote_shell
 from ..ansible_internals import AGENT
 from ..paths import COLLECTION
+from ..run import recording
 from . import sudo
 from .relay import Client, Relay
 from .route import UnsupportedError, forbids_pipelining, route_to
@@ -42,6 +44,18 @@ class AgentAction(ActionBase):
             module_name or self._task.action, collection_list=self._task.collections
         )
         variables = options.get("task_vars") or {}
+        host = variables.get("inventory_hostname")
+        if not (host and recording.counts(self._task)) or self._task.delegate_to:
+            return self.__run_module(module_name, module_args, variables, options)
+        module = (self.__module.resolved_fqcn or "").removeprefix(f"{COLLECTION}.")
+        arguments = self._task.args if module_args is None else module_args
+        if pending := recording.pending_option(host, module):
+            module_args = {**arguments, **pending}
+        result = self.__run_module(module_name, module_args, variables, options)
+        recording.note_module(host, module, arguments, result)
+        return result
+
+    def __run_module(self, module_name: str | None, module_args: Any, variables: dict[str, Any], options: dict[str, Any]) -> Any:
         self.__input_is_logged = self._check_sudo(variables)
         if not (self._fits_agent(variables) and (client := self._connect(variables))):
             return super()._execute_module(module_name, module_args, **options)

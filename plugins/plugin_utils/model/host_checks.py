@@ -22,7 +22,7 @@ LIBRARY = (
     *(f"host/{name}" for name in ("checks_layout", "systemd_units", "text", "tls_handshake", "unit_files", "verified_files")),
     *(f"formats/{name}" for name in ("layout", "plain_layout", "receivers", "text")),
     *(f"rabbitmq/{name}" for name in ("cli", "erlang", "programs", "queries")),
-    *("backups/data_identity", "host/deployment_record"),
+    *("backups/data_identity", "host/deployment_record", "host/pending_files"),
     *("redis/client", "redis/contents", "redis/paging", "redis/__init__", "releases/service_state"),
 )
 #: The hosts of a group that check an application's work. The second reports while the workers of the first are down.

@@ -8,6 +8,7 @@
     application: "{{ celery_app_name }}"
     release: "{{ __celery_app.next }}/release"
     user: "{{ celery_app_user }}"
+    expected: "{{ celery_app_build_commands | length }}"
   when:
     # A copied release brings its own commands. An image has none, and its host lacks the packages that this module imports.
     - not __celery_app.in_container

@@ -19,3 +19,7 @@
     msg: "{{ __celery_app_commands_run.results | celery_platform.stack.commands_report(__celery_app_commands.kind)
       if __celery_app_commands_run.results is defined else __celery_app_commands_run.msg }}"
   when: __celery_app_commands_run is failed
+
+- name: Show the commands at the end of the run
+  celery_platform.stack._outcome:
+    commands: "{{ __celery_app_commands.list }}"

@@ -37,6 +37,7 @@
     enabled: true
     daemon_reload: "{{ __host_checks_written is changed }}"
   when:
-    - not (ansible_check_mode and __host_checks_written is changed)
+    # A dry run would not find a new unit.
+    - not ansible_check_mode or __host_checks_written.paths['/etc/systemd/system/host-checks.timer'] | default('') != 'created'
     - __host_checks_written is changed or 'host-checks.timer' not in __fresh_probe.running | default([])
   tags: [host_checks]

@@ -1,16 +1,20 @@
-"""Callback plugin that stops a run without the deploy lock, and notes the run's outcome. `run_lock` makes Ansible load it."""
+"""Callback plugin that stops a run without the deploy lock, and reports the run's outcome. `run_lock` makes Ansible load it."""
 
 from __future__ import annotations
 
+import os
 import sys
 import time
 from pathlib import Path
 from typing import Any
 
-from ansible import context
+from ansible import constants, context
 from ansible.plugins.callback import CallbackBase
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import run_state
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.scope import is_own_file
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import command
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import PLAYBOOKS
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import effects, outcome, recording, run_notes, run_state
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.run.run_lock import UNLOCKED
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.scope import contents, is_own_file, requested_playbooks
 
 #: ansible-playbook's exit status for failed hosts.
 FAILED = 2
@@ -18,10 +22,12 @@ FAILED = 2
 DATA_LOST = 10
 #: The priority with which the callback `progress` lets a text through.
 OUTPUT = -3
+#: The stdout callbacks whose output is for people. Beside any other, the plan goes to standard error.
+READABLE = ("default", "progress", "minimal", "debug", "yaml", "unixy", "dense")
 
 
 class CallbackModule(CallbackBase):
-    """Prints only problems with the lock, the fact `__site_lost_data`, and after a failure the fact `__site_failure_note`."""
+    """Prints problems with the lock, a deploy's plan or summary, `__site_lost_data`, and after a failure `__site_failure_note`."""
 
     CALLBACK_VERSION = 2.0
     CALLBACK_TYPE = "aggregate"
@@ -38,6 +44,8 @@ class CallbackModule(CallbackBase):
         self._failure_note = ""
         run_state.write(run_state.WATCHED)
         run_state.write(run_state.OUTCOME)
+        if not _runs_operation():
+            run_notes.begin()
 
     def v2_playbook_on_play_start(self, play: Any) -> None:
         """Note whether the play can change a host."""
@@ -70,6 +78,8 @@ class CallbackModule(CallbackBase):
         """Note a change, and keep the playbook's description of the state that a failure would leave, which no later task could show."""
         if result.is_changed() and not run_state.is_set(run_state.CHANGED):
             run_state.write(run_state.CHANGED)
+        if result.task.action == "ansible.builtin.systemd_service" and _is_own_task(result.task) and recording.counts(result.task):
+            recording.note_effects(result.host.get_name(), effects.of_service_task(result.result))
         if result.task.action == "ansible.builtin.set_fact":
             facts = result.result.get("ansible_facts", {})
             self._failure_note = facts.get("__site_failure_note", self._failure_note)
@@ -84,6 +94,7 @@ class CallbackModule(CallbackBase):
         """Note the outcome, and exit with DATA_LOST if that is the only fault."""
         failed, unreachable = any(stats.failures.values()), any(stats.dark.values())
         run_state.write(run_state.OUTCOME, "failed" if failed else "incomplete" if unreachable else "succeeded")
+        self._show_outcome(stats)
         if self._failure_note and (failed or unreachable):
             self._display.error(self._failure_note)
         if not (report := run_state.read(run_state.LOST_DATA)):
@@ -97,6 +108,25 @@ class CallbackModule(CallbackBase):
         self._display.display(f"\n{report}", stderr=True, caplevel=OUTPUT)
         if not context.CLIARGS.get("check"):
             raise SystemExit(DATA_LOST)
+
+    def _show_outcome(self, stats: Any) -> None:
+        if not (found := outcome.take(stats, recording.is_dry())):
+            return
+        # `celery-stack deploy` shows the status next.
+        status = "" if "CELERY_PLATFORM_PARTS" in os.environ else command("status")
+        is_readable = constants.DEFAULT_STDOUT_CALLBACK.rpartition(".")[2] in READABLE
+        sys.stdout.flush()
+        self._display.display(f"\n{found.text(status)}", stderr=not is_readable, caplevel=OUTPUT)
+
+
+def _runs_operation() -> bool:
+    """Return whether the run includes an operation that takes the lock. Those that import site.yml have reports of their own."""
+    parts = [part for playbook in requested_playbooks() for part in contents(playbook) if isinstance(part, Path)]
+    return any(part.is_relative_to(PLAYBOOKS / "operations") and part not in UNLOCKED for part in parts)
+
+
+def _is_own_task(task: Any) -> bool:
+    return is_own_file(Path(task.get_path().rpartition(":")[0]))
 
 
 def _is_selected(task: Any) -> bool:
