@@ -1,5 +1,5 @@
 ---
-# Starts a project in the current directory: ansible.cfg, .gitignore, the controller's Python requirements and an example inventory with
+# Starts a project in the current directory: ansible.cfg, site.yml, .gitignore, the controller's Python requirements and an inventory with
 # its secrets. A second run keeps your edits. docs/commands/init.md describes the inspection and its options.
 #   -e init_host=<address> -e init_login=<account>   the host to deploy to; or -e init_lab=true for a container on this machine
 #   -e init_source=<directory or requirement>   the application to inspect and describe, instead of the example
@@ -55,6 +55,15 @@
         state: directory
         mode: "0755"
       when: __directory is not exists
+
+    # Only in a new project. An existing one has its own playbooks.
+    - name: Create site.yml
+      ansible.builtin.copy:
+        src: files/project/site.yml
+        dest: "{{ __directory }}/site.yml"
+        mode: "0644"
+        force: false
+      when: (__directory ~ '/ansible.cfg') is not link_exists and (__directory ~ '/site.yml') is not link_exists
 
     - name: Create ansible.cfg, .gitignore and requirements.txt
       ansible.builtin.copy:

@@ -195,6 +195,12 @@ def test_init_ignores_private_files_and_the_unencrypted_vault_but_not_the_ca(ini
     assert set(git(project.folder, "ls-files", "--others", "--ignored", "--exclude-standard")) == private | vault
 
 
+def test_init_writes_a_playbook_for_plain_ansible(initialized):
+    project, _ = initialized
+
+    assert "Start the new revision, host by host" in project.run("ansible-playbook", "site.yml", "--list-tasks")
+
+
 def test_init_writes_the_given_host(initialized):
     project, inventory = initialized
 
