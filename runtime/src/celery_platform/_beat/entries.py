@@ -23,7 +23,7 @@ from celery.schedules import crontab, schedule
 from celery.utils.time import maybe_make_aware
 from kombu.utils.json import loads
 
-from celery_platform._core.masking import masker
+from celery_platform._core.masking import masker, shows_arguments
 from celery_platform._core.messages import MALFORMED_ERRORS, storable
 from celery_platform._observability.periodic_report import MAX_ENTRIES, MAX_TEXT_LENGTH, MAX_TIME, Record, Report, displayable
 from celery_platform.settings import Settings
@@ -128,7 +128,7 @@ def labeler(settings: Settings) -> Callable[[Entry], str]:
     def label(entry: Entry) -> str:
         shown = entry.name
         # Celery names an entry after its signature if `add_periodic_task` is given no name.
-        if not settings.shows_arguments and shown.startswith(f"{entry.task}(") and shown != f"{entry.task}()":
+        if not shows_arguments(settings) and shown.startswith(f"{entry.task}(") and shown != f"{entry.task}()":
             shown = f"{entry.task}(...)"
         shown = displayable(mask(shown))
         return shown if shown == entry.name else f"{shown[: MAX_TEXT_LENGTH - 9]} {entry_id(entry.name)[:8]}"

@@ -52,12 +52,17 @@ def secrets_of(settings: Settings) -> set[str]:
     return {text for text in found | {text.strip() for text in texts} if len(text) >= MIN_SECRET_LENGTH}
 
 
+def shows_arguments(settings: Settings) -> bool:
+    """Return whether task arguments and results may be shown."""
+    return settings.log_arguments and settings.encryption == "off"
+
+
 def masker(settings: Settings) -> Mask:
     """Return a function that replaces URL passwords and all secrets of this process with asterisks.
 
     If task arguments are hidden, so are the values that pydantic's errors quote.
     """
-    hides_arguments = not settings.shows_arguments
+    hides_arguments = not shows_arguments(settings)
     forms = {
         form
         for text in secrets_of(settings)

@@ -27,7 +27,7 @@ from celery.worker.request import Request
 
 from celery_platform._compat import extensions
 from celery_platform._core import outcomes, patches
-from celery_platform._core.masking import masker
+from celery_platform._core.masking import masker, shows_arguments
 from celery_platform._observability.logs.records import task_fields
 from celery_platform._observability.webhook import MAX_SUMMARY_LENGTH, Webhook
 from celery_platform.settings import Settings
@@ -51,7 +51,7 @@ class AlertHooks:
     def __init__(self, alerts: Webhook, settings: Settings) -> None:
         self.alerts = alerts
         #: An error's text can quote the task's arguments, as an HTTP error does with its URL.
-        self._shows_errors = settings.shows_arguments
+        self._shows_errors = shows_arguments(settings)
         self._details_command = "dead-letters show" if settings.dead_letters else "logs --grep"
         self.stopping = ""
         self._worker: WorkController | None = None

@@ -18,7 +18,7 @@ from kombu.pidbox import Node
 from celery_platform._compat import extensions, mailbox
 from celery_platform._core import patches
 from celery_platform._core.constants import PRODUCER_REPLIES
-from celery_platform._core.masking import Mask, masked, masker
+from celery_platform._core.masking import Mask, masked, masker, shows_arguments
 from celery_platform.settings import MASK, Settings
 
 if TYPE_CHECKING:
@@ -39,7 +39,7 @@ PLAIN_EVENT_FIELDS = frozenset(
 def install(app: Celery, settings: Settings) -> None:
     """Mask secrets in events. Hide task arguments and results too, unless `log_arguments` is set and encryption is off."""
     encrypted = settings.encryption != "off"
-    hides_arguments = not settings.shows_arguments
+    hides_arguments = not shows_arguments(settings)
     extensions.extend_dispatcher(app, _masking_dispatcher(masker(settings), EVENT_FIELDS if hides_arguments else frozenset()))
     if encrypted:
         extensions.add("consumer", RedactingConsumer, app)

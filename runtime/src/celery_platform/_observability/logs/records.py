@@ -26,7 +26,7 @@ from kombu.exceptions import DecodeError
 
 from celery_platform._compat.delayed_delivery import DELAY_PREFIX
 from celery_platform._core import patches, task_signals
-from celery_platform._core.masking import Mask, masker
+from celery_platform._core.masking import Mask, masker, shows_arguments
 from celery_platform.settings import MASK, Settings
 
 if TYPE_CHECKING:
@@ -284,7 +284,7 @@ def _suppress_banner(instance: Worker, **_: object) -> None:
 
 def install(app: Celery, settings: Settings) -> None:
     """Add task fields and masking to all log records of this process and its children."""
-    Record.show_arguments = settings.shows_arguments
+    Record.show_arguments = shows_arguments(settings)
     mask = masker(settings)
     Record.mask = staticmethod(mask if Record.show_arguments else _EntryNames(app, mask).mask)
     logging.setLogRecordFactory(functools.partial(_make_record, logging.getLogRecordFactory()))
