@@ -213,6 +213,8 @@ def disturb(cases, one, start_two):
         one.process.terminate()
         start_two()
     assert one.process.wait(generated.TIMEOUT) == 0, one.log()
+    # Redis drops the commands for a new worker until its subscription is complete.
+    wait("a reply from the new worker", lambda: app.control.ping(["two@probe"]))
     return late
 
 
