@@ -64,7 +64,7 @@ type(app.task(name="assigned")(work)).acks_late = False
 """
 OBSERVER = """
 import inspect, json, os, sys
-import celery_platform
+import celery, celery_platform
 if sys.argv[1] == "imported-first":
     import shop
 if sys.argv[1] == "producer":
@@ -85,7 +85,7 @@ def state(value):
 mailbox = app.control.mailbox
 print(json.dumps({
     "tasks": {
-        name: {attribute: getattr(task, attribute) for attribute, _ in task.from_config}
+        name: {attribute: getattr(task, attribute) for attribute, _ in celery.Task.from_config}
         | {"options": task._get_exec_options(), "backend": task.backend.as_uri()}
         for name, task in app.tasks.items()
     },
