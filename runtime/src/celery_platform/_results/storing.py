@@ -51,7 +51,13 @@ ERRBACK_WAIT = 15
 #: Seconds between two attempts of a run that waits.
 RETRY_INTERVAL = 1
 #: All options of the task that stores outcomes. It runs again if a backend that hangs has kept it until its time limit.
-TASK_OPTIONS = {"ignore_result": True, "acks_late": True, "acks_on_failure_or_timeout": False, "reject_on_worker_lost": True}
+TASK_OPTIONS = {
+    "ignore_result": True,
+    "acks_late": True,
+    "acks_on_failure_or_timeout": False,
+    "reject_on_worker_lost": True,
+    "store_eager_result": False,
+}
 METHODS = {
     states.SUCCESS: "mark_as_done",
     states.FAILURE: "mark_as_failure",
