@@ -63,7 +63,7 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.host.systemd_units import DRAINED, Systemd, UnitError, remove_files, replace_link, result_of
-from ..module_utils.releases.release_history import History, release_id
+from ..module_utils.releases.release_history import History, release_id, with_commit
 from ..module_utils.releases.revisions import PREVIOUS, RELEASE, locked
 
 
@@ -101,7 +101,8 @@ def choice(releases: list[dict[str, str]], name: str) -> dict[str, str]:
     wanted = [release for release in releases if name in (release["name"], release["id"], release["state"] if name == PREVIOUS else None)]
     if not wanted:
         what = "There is no previous release" if name == PREVIOUS else f"There is no release {name}"
-        raise UnitError(f"{what}. Releases on this host: {', '.join(release['name'] for release in releases) or 'none'}.")
+        kept = ", ".join(with_commit(release["name"], release["commit"]) for release in releases)
+        raise UnitError(f"{what}. Releases on this host: {kept or 'none'}.")
     return wanted[0]
 
 

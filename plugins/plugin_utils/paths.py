@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 from pathlib import Path
 
@@ -38,6 +39,14 @@ def find(name: str) -> Path:
 def shown(path: Path) -> str:
     """Return a path for a message: relative if it is below the current directory."""
     return str(path.relative_to(Path.cwd())) if path.is_relative_to(Path.cwd()) else str(path)
+
+
+def shown_source(source: str) -> str:
+    """Return a release's source for a message. `init` writes a path such as `{{ inventory_dir }}/../..`, which is shown resolved."""
+    path = Path(source)
+    if path.is_absolute() and ".." in path.parts:
+        return os.path.realpath(path)
+    return source
 
 
 def program() -> str:

@@ -77,7 +77,7 @@ def test_scheduled_companion_runs_on_one_host(tmp_path, probes, expected):
         ([probe("bbb", drained=True), OLD, None], True, ""),
         ([probe("bbb"), OLD, OLD], False, ""),
         ([probe("bbb", drained=True), None, None], False, ""),
-        ([probe(), OLD, probe("bbb")], True, "different releases of orders: aaa on app2; bbb on app3"),
+        ([probe(), OLD, probe("bbb", "0123abc")], True, "different releases of orders: aaa on app2; bbb (commit 0123abc) on app3"),
         ([probe(), probe("aaa", has_archive=False), OLD], True, ""),
         ([probe(), probe("aaa", has_archive=False), None], True, "no host of this run has kept its archive"),
         ([probe(), probe("aaa", image="localhost/orders:aaa"), None], True, "the runtime of the other hosts"),

@@ -102,12 +102,13 @@ class Site:
     def operate(self, name, *arguments):
         return self.run(yaml.safe_load((REPOSITORY / f"playbooks/operations/{name}.yml").read_text()), *arguments)
 
-    def deploy(self, name, serial=1, *arguments):
+    def deploy(self, name, serial=1, *arguments, commit="", source="examples/shop"):
         for host in self.hosts:
             (self.folder / host / "opt/releases" / name).mkdir(parents=True, exist_ok=True)
-            (self.folder / host / "opt/releases" / name / ".complete").write_text("examples/shop\n")
+            (self.folder / host / "opt/releases" / name / ".complete").write_text(f"{source}\n")
             replace_link(f"{self.folder}/{host}/etc/shop/next/release", f"{self.folder}/{host}/opt/releases/{name}")
         self.variables["celery_app_deploy_serial"] = serial
+        self.variables["__celery_app_pack"] = {"id": name, "commit": commit}
         (self.folder / "tested").write_text("")
         return self.run(DEPLOY, *arguments)
 
@@ -180,17 +181,17 @@ def test_rejection_is_neither_hidden_nor_cancelled_by_other_hosts(tmp_path):
 @pytest.mark.parametrize(
     ("restored", "releases", "text"),
     [
-        ({"broken": [INSERT]}, "bba", "The hosts of shop now have these releases: a on zero; b on one, two."),
+        ({"broken": [INSERT]}, "bba", "now have these releases: a (commit 0123abc) on zero; b (commit 4567def) on one, two."),
         pytest.param({"still_broken": [MAIL]}, "aaa", "The cause is therefore outside the release", marks=pytest.mark.slow),
     ],
 )
 def test_restored_release_decides_for_the_other_hosts(tmp_path, restored, releases, text):
     site = Site(tmp_path)
     site.hosts["zero"] = {}
-    site.deploy("a", serial=3)
+    site.deploy("a", serial=3, commit="0123abc")
     site.break_task("two", **restored)
 
-    code, shown = site.deploy("b")
+    code, shown = site.deploy("b", commit="4567def")
 
     assert (code, site.state()[0], text in shown) == (2, releases, True), shown
     assert "failed" not in "".join(path.read_text() for path in tmp_path.glob("*/opt/releases/.history.json"))
@@ -229,9 +230,23 @@ def test_new_host_records_the_commands_of_the_release_that_it_joins(tmp_path, co
     assert json.loads((tmp_path / "new/opt/releases/.history.json").read_text())["commands"] == commands
 
 
+def test_rollback_and_its_dry_run_name_the_commits(tmp_path):
+    site = Site(tmp_path)
+    site.hosts = {"one": {}}
+    site.deploy("a", commit="0123456789ab", source="/srv/shop/celery-stack/inventory/../..")
+    site.deploy("b", commit="ba9876543210")
+    origin = r"built [\d :-]+ UTC from the commit 0123456789ab of /srv/shop\."
+
+    _, preview = site.operate("rollback", "--check")
+    _, result = site.operate("rollback")
+
+    assert re.search(rf"shop would run a, {origin} It would replace b \(commit ba9876543210\)\.", preview), preview
+    assert re.search(rf"shop runs a, {origin} It replaces b \(commit ba9876543210\)\.", result), result
+
+
 def test_incomplete_rollback_names_the_hosts_that_it_has_drained():
-    plan = {"resumed": False, "commands_done": False, "direction": "back", "drain": ["new"], "left": {}}
-    facts = {"result": {"chosen": dict.fromkeys(("name", "built", "source"), "")}, "rollback_commands": 0, "deploy_commands": 0}
+    plan = {"resumed": False, "commands_done": False, "direction": "back", "drain": ["new"], "left": {}, "replaced": []}
+    facts = {"result": {"chosen": dict.fromkeys(("name", "built", "source", "commit"), "")}, "rollback_commands": 0, "deploy_commands": 0}
     report = rollback.report({}, application="shop", plan=plan, check=False, unreachable=["down"], **facts)
     assert ("are drained: new." in report["text"], "unreachable: down." in report["problem"]) == (True, True)
 

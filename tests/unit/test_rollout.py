@@ -54,9 +54,9 @@ class Run:
             return result | {"failed": True, "msg": BROKEN, "kept": True}
         return result | ({"failed": True, "msg": "The test could not be run."} if "fails" in kind else {})
 
-    def plan(self, **results):
+    def plan(self, packed=None, **results):
         facts = {name: {"unreachable": kind == "unreachable"} for name, kind in self.kinds.items() if kind != "outside"}
-        results |= {"facts": facts, "checked": self.checked, "activated": self.activated, "finished": {}}
+        results |= {"facts": facts, "packed": packed or {}, "checked": self.checked, "activated": self.activated, "finished": {}}
         return rollout.plan({}, applications={"shop": NAMES}, **results)
 
     def ran(self, *kinds):
@@ -115,8 +115,24 @@ def test_host_that_cannot_be_restored_is_named():
     assert run.plan(reverted=reverted)["message"].splitlines()[1:] == [
         "host1: It could not be rolled back. No route",
         "host3: It could not be rolled back. No space",
+        "This run tried to deploy the release new.",
         "The hosts of shop now have these releases: new on host3; old on host2.",
         f"To complete the rollback, run: {rollout.command('rollback')} --application shop",
+    ]
+
+
+def test_releases_of_the_hosts_are_named_with_their_known_commits():
+    run = Run(("keeps", "switches", "switches"), lambda order: [[name] for name in order])
+    packed = {"host1": {"skipped": True}, "host2": {"id": "new", "commit": "0123456789ab"}}
+    assert run.plan(packed)["message"].endswith("these releases: new (commit 0123456789ab) on host1; old on host2, host3.")
+
+
+def test_automatic_rollback_names_the_tried_and_the_restored_release():
+    run = Run(("rejects", "switches", "switches"), lambda order: [[name] for name in order])
+    run.checked["host3"] |= {"release": NEW, "commit": "ba9876543210", "running": {"release": OLD, "commit": "0123456789ab"}}
+    assert run.plan()["message"].splitlines()[1:] == [
+        "This run tried to deploy the release new (commit ba9876543210).",
+        "The hosts of shop now have these releases: old (commit 0123456789ab) on host1, host2, host3.",
     ]
 
 
@@ -128,6 +144,6 @@ def test_repeated_deploy_begins_at_the_host_that_has_failed():
 
 def test_rejection_restores_no_host_of_another_application():
     run = Run(("switches", "rejects", "switches"), lambda order: [order])
-    results = {"facts": {}, "checked": run.checked, "activated": run.activated, "finished": {}}
+    results = {"facts": {}, "packed": {}, "checked": run.checked, "activated": run.activated, "finished": {}}
     plan = rollout.plan({}, applications={"shop": NAMES[:2], "blog": NAMES[2:]}, **results)
     assert [item["host"] for item in plan["restore"]] == ["host1"]

@@ -10,7 +10,7 @@ from ..host.systemd_units import Systemd, UnitError
 from . import switch_history, switch_messages
 from .broken_tasks import BrokenTasks
 from .host_revisions import HostRevisions, is_drained
-from .release_history import History
+from .release_history import History, with_commit
 from .revision_switch import RevisionSwitch
 from .revisions import linked_units
 from .service_state import Service
@@ -121,8 +121,9 @@ class Activation:
 
     def _warn_untried(self, history: History) -> None:
         release = ""
-        if history.untested == "release":
-            release = switch_history.wanted_release(self._revisions, history)
+        name = switch_history.wanted_release(self._revisions, history)
+        if name and history.untested == "release":
+            release = with_commit(name, history.records[name].commit)
         self._module.warn(switch_messages.untried_on_drained_host(self._revisions.application, release))
 
     def _failed_attempt(self, attempt: Attempt, error: UnitError) -> Attempt:

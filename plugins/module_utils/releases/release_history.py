@@ -16,6 +16,7 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass
 
 from ..host.systemd_units import Systemd, UnitError, remove_files, replace_file, replace_link
+from ..host.text import printable
 from .failed_builds import failures
 from .revisions import PREVIOUS, RELEASE, has_started
 
@@ -49,6 +50,13 @@ def now() -> str:
 def release_id(name: str) -> str:
     """Return a release's name without its Python version, which may differ between hosts."""
     return name.rpartition("-")[0] or name
+
+
+def with_commit(release: str, commit: str) -> str:
+    """Return a release's name or ID for a message, followed by its commit unless that is empty."""
+    if not commit:
+        return release
+    return f"{release} (commit {printable(commit, 100)})"
 
 
 @dataclass

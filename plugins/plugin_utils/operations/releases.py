@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from ...module_utils.host.text import printable, table
+from ..paths import shown_source
 
 #: An entry of the list that the module `celery_releases` returns.
 Release = Mapping[str, Any]
@@ -31,7 +32,7 @@ def release_table(releases: Sequence[Release]) -> str:
         "RELEASE": [release["name"] for release in releases],
         "BUILT (UTC)": [release["built"] for release in releases],
         "STATE   ": [release["state"] for release in releases],
-        "SOURCE": [release["source"] for release in releases],
+        "SOURCE": [shown_source(printable(release["source"])) for release in releases],
     }
     optional = {
         "COMMIT": [release.get("commit", "") for release in releases],

@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
+from ...module_utils.host.text import printable
+from ...module_utils.releases.release_history import with_commit
 from ..commands import command
+from ..paths import shown_source
 from .options import RefusedError
 from .releases import Release, release_table
 
@@ -24,8 +27,8 @@ def plan(
 ) -> dict[str, Any]:
     """Return the result of `decide` for the hosts that have the target, or refuse if there is none.
 
-    Of the other hosts, `drain` lists those that must stop, and `left` gives the reason for each that keeps running. `duties` has the
-    model's attribute of that name.
+    `replaced` names the releases that these hosts leave. Of the other hosts, `drain` lists those that must stop, and `left` gives the
+    reason for each that keeps running. `duties` has the model's attribute of that name.
     """
     listings = {host: listing for host, listing in listings.items() if listing["deployed"]} or listings
     drained = {host for host, listing in listings.items() if listing["drained"]}
@@ -42,13 +45,23 @@ def plan(
     found = {host: target for host, name in decided["releases"].items() if (target := _find(listings[host]["releases"], name, True))}
     if not found or decided["direction"] != "back":
         # The hosts that lack the target refuse it, and list their releases.
-        return decided | {"drain": [], "left": {}}
+        return decided | {"replaced": _replaced(listings, found), "drain": [], "left": {}}
     wanted = next(iter(found.values()))["id"]
     found |= {host: target for host in behind if (target := _find(listings[host]["releases"], wanted, True))}
     lacking = listings.keys() - found.keys()
     left = _needed(sorted(lacking - drained), sorted(found.keys() - drained), duties)
     releases = {host: target["name"] for host, target in found.items()}
-    return decided | {"releases": releases, "drain": sorted(lacking - left.keys()), "left": left}
+    return decided | {"releases": releases, "replaced": _replaced(listings, found), "drain": sorted(lacking - left.keys()), "left": left}
+
+
+def _replaced(listings: Mapping[str, Mapping[str, Any]], targets: Mapping[str, Release]) -> list[str]:
+    """Return the ID and any commit of each release that a host leaves for its target."""
+    commits: dict[str, str] = {}
+    for host, target in targets.items():
+        current = _current(listings[host]["releases"])
+        if current and current["id"] != target["id"]:
+            commits[current["id"]] = commits.get(current["id"]) or current["commit"]
+    return [with_commit(release, commit) for release, commit in commits.items()]
 
 
 def _needed(hosts: Sequence[str], staying: Sequence[str], duties: Mapping[str, Mapping[str, Any]]) -> dict[str, str]:
@@ -78,10 +91,13 @@ def report(
 ) -> dict[str, str]:
     """Return the `text`, and any `problem`. `result` comes from `celery_releases`, and the commands are counts."""
     chosen = result["chosen"]
-    lines = [
-        f"{application} {'would run' if check else 'runs'} {chosen['name']}, built {chosen['built']} UTC from {chosen['source']}. "
-        "The next deploy installs celery_app_source again."
-    ]
+    origin = shown_source(printable(chosen["source"]))
+    if chosen["commit"]:
+        origin = f"the commit {printable(chosen['commit'])} of {origin}"
+    lines = [f"{application} {'would run' if check else 'runs'} {chosen['name']}, built {chosen['built']} UTC from {origin}."]
+    if plan["replaced"]:
+        lines.append(f"It {'would replace' if check else 'replaces'} {', '.join(plan['replaced'])}.")
+    lines.append("The next deploy installs celery_app_source again.")
     if plan["resumed"]:
         lines.append("This run completes an interrupted rollback. To go further back, repeat the command.")
     if plan["commands_done"] and rollback_commands:

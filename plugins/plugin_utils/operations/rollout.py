@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 from typing import Any
 
-from ...module_utils.releases.release_history import release_id
+from ...module_utils.releases.release_history import release_id, with_commit
 from ..commands import command
 
 #: A result of the module `celery_revision` by host.
@@ -62,8 +62,11 @@ class Outcome:
     message: str
 
 
-def decide(application: str, hosts: Sequence[Host]) -> Outcome:
-    """Return the outcome for the hosts of an application. Call it again with the results of `restore`, for the final message."""
+def decide(application: str, hosts: Sequence[Host], commits: Mapping[str, str]) -> Outcome:
+    """Return the outcome for the hosts of an application. Call it again with the results of `restore`, for the final message.
+
+    `commits` has the known commits, by the ID of their release.
+    """
     results = {host.result for host in hosts}
     rejected = "" if Result.KEPT in results else next((host.rejected for host in hosts if host.rejected), "")
     undone = [
@@ -74,7 +77,7 @@ def decide(application: str, hosts: Sequence[Host]) -> Outcome:
     ]
     # The first host may have to judge the restored release. New hosts stop only when it has not objected.
     restore = [host.name for host in sorted(undone, key=lambda host: (not host.runs_workers, host.is_new, host.name))]
-    return Outcome(restore, "\n".join([*_failures(hosts), *_consequences(application, hosts, rejected)]))
+    return Outcome(restore, "\n".join([*_failures(hosts), *_consequences(application, hosts, rejected, commits)]))
 
 
 def _is_stray(host: Host, hosts: Sequence[Host]) -> bool:
@@ -88,6 +91,11 @@ def _names(hosts: Iterable[Host]) -> str:
     return ", ".join(sorted(host.name for host in hosts))
 
 
+def _place(release: str, hosts: Sequence[Host], commits: Mapping[str, str]) -> str:
+    names = _names(host for host in hosts if host.release == release)
+    return f"{with_commit(release, commits.get(release, ''))} on {names}"
+
+
 def _failures(hosts: Sequence[Host]) -> Iterator[str]:
     """Yield each message once, with its hosts. A verdict on the release comes first."""
     ranked = sorted(hosts, key=lambda host: (host.result is not Result.KEPT, not host.rejected, host.name))
@@ -98,15 +106,17 @@ def _failures(hosts: Sequence[Host]) -> Iterator[str]:
         yield f"{_names(own)}{', before its switch was undone' if is_outdated else ''}: {message}"
 
 
-def _consequences(application: str, hosts: Sequence[Host], rejected: str) -> Iterator[str]:
+def _consequences(application: str, hosts: Sequence[Host], rejected: str, commits: Mapping[str, str]) -> Iterator[str]:
     restored = [host for host in hosts if host.result is Result.RESTORED]
     if names := _names(host for host in restored if not host.is_new):
         yield f"Also rolled back, because this run had switched them: {names}."
     if names := _names(host for host in restored if host.is_new):
         yield f"The services of these new hosts were removed again: {names}. To add them, run: {command('deploy')} --keep-release"
     releases = sorted({host.release for host in hosts if host.release})
-    if len(releases) > 1 or rejected in releases:
-        places = "; ".join(f"{release} on {_names(host for host in hosts if host.release == release)}" for release in releases)
+    if rejected:
+        yield f"This run tried to deploy the release {with_commit(rejected, commits.get(rejected, ''))}."
+    if len(releases) > 1 or (rejected and releases):
+        places = "; ".join(_place(release, hosts, commits) for release in releases)
         yield f"The hosts of {application} now have these releases: {places}."
     if rejected in releases:
         yield f"To complete the rollback, run: {command('rollback')} --application {application}"
@@ -137,6 +147,14 @@ def _release(result: Mapping[str, Any]) -> str | None:
     return release_id(result["current"]) if "current" in result else None
 
 
+def _commits(names: Sequence[str], checked: Results, packed: Results) -> dict[str, str]:
+    """Return the known commits of an application's releases, by ID. A check reports a new release before it has recorded its commit."""
+    found = [(packed[name].get("id", ""), packed[name].get("commit")) for name in names if name in packed]
+    for result in (checked[name] for name in names if name in checked):
+        found += [(release_id(one.get("release", "")), one.get("commit")) for one in (result, result.get("running", {}))]
+    return {release: commit for release, commit in found if commit}
+
+
 def _after(host: Host, step: Mapping[str, Any], success: Result, failure: Result, prefix: str = "") -> Host:
     host = replace(host, release=_release(step))
     if not step.get("failed") and not step.get("unreachable"):
@@ -151,6 +169,7 @@ def plan(
     *,
     applications: Mapping[str, Sequence[str]],
     facts: Results,
+    packed: Results,
     checked: Results,
     activated: Results,
     finished: Results,
@@ -161,6 +180,7 @@ def plan(
     Args:
         applications: the hosts of each application.
         facts: the results of the preflight's first contact.
+        packed: the results of the module `celery_release`.
         checked: the results of the state `checked`.
         activated: the results of the state `active`.
         finished: the results of the state `finished`.
@@ -174,7 +194,7 @@ def plan(
         hosts = {name: _host(name, bool(facts.get(name, {}).get("unreachable")), checked.get(name), steps[name]) for name in names}
         for name in undone.keys() & hosts.keys():
             hosts[name] = _after(hosts[name], undone[name], Result.RESTORED, Result.NOT_RESTORED, "It could not be rolled back. ")
-        outcome = decide(application, list(hosts.values()))
+        outcome = decide(application, list(hosts.values()), _commits(names, checked, packed))
         messages.append(outcome.message)
         rejections = [step for own in steps.values() for step in own if step.get("rejected")]
         # One host's proof that the release is at fault outweighs another's doubt.

@@ -10,6 +10,7 @@ from ...module_utils.health import units
 from ...module_utils.health.findings import Finding
 from ...module_utils.host.text import escaped_list, printable
 from ..commands import command
+from ..paths import shown_source
 
 Row = dict[str, Any]
 #: Seconds by which a host's clock may differ.
@@ -54,7 +55,8 @@ class HostState:
         for name, files in self.services.get("outdated", {}).items():
             updates.append((name, {"state": "outdated", "wrong": True, "what": f"uses replaced {escaped_list(files, 2)}"}))
         if release := self.release:
-            what = f"{release['name']} from {printable(release['source'], 100)}, built {release['built']} UTC"
+            source = shown_source(printable(release["source"]))
+            what = f"{release['name']} from {printable(source, 100)}, built {release['built']} UTC"
             updates.append((f"release of {self.application}", {"state": "current", "what": what}))
         for name, fields in updates:
             if not (row := rows.setdefault(name, {"name": name, "state": "running", "what": "", "wrong": False}))["wrong"]:

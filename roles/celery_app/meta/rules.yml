@@ -78,9 +78,7 @@ rules:
   - variable: "{{ inventory_hostname }}"
     that: not __celery_app.joins or __celery_app.fleet_releases | length < 2
     problem: >-
-      is new, and the other hosts run different releases of {{ celery_app_name }}:
-      {{ __celery_app.fleet_releases | map(attribute='id') | zip(__celery_app.fleet_releases | map(attribute='hosts'))
-      | map('join', ' on ') | join('; ') }}
+      is new, and the other hosts run different releases of {{ celery_app_name }}: {{ __celery_app.fleet_releases_shown }}
     file: none, the release is on the hosts
     allowed: one release. Complete the deploy or the rollback first
   - variable: "{{ inventory_hostname }}"

@@ -10,6 +10,7 @@
         facts: {applications: "{{ __site.service_hosts_by_application }}"}
         by_host: &results
           facts: __site_facts
+          packed: __celery_app_pack
           checked: __celery_app_checked
           activated: __celery_app_activated
           finished: __celery_app_finished

@@ -8,7 +8,7 @@ from typing import Any
 
 from ....module_utils.formats.release_files import KEPT_ARCHIVE
 from ....module_utils.host.systemd_units import DRAINED
-from ....module_utils.releases.release_history import release_id
+from ....module_utils.releases.release_history import release_id, with_commit
 from ...queues import queue_list
 from ..inputs import UndefinedError
 from ..section import Section, derived
@@ -44,6 +44,11 @@ class Fleet(Section):
             commits = (commit for host in hosts if (commit := application.running_on(host).get("commit")))
             found.append({"id": release, "commit": next(commits, ""), "hosts": ", ".join(hosts)})
         return found
+
+    @derived
+    def fleet_releases_shown(self) -> str:
+        """`fleet_releases` for a message."""
+        return "; ".join(f"{with_commit(release['id'], release['commit'])} on {release['hosts']}" for release in self.fleet_releases)
 
     @derived
     def fleet_release(self) -> dict[str, str]:
