@@ -16,7 +16,7 @@ def test_tutorial_from_an_empty_directory(tmp_path: Path) -> None:
     project.mkdir()
     programs.mkdir()
     (programs / "uv").symlink_to(Path(sys.executable).with_name("uv"))
-    tutorial = Tutorial(project, {"uv tool install .": f"cd {shlex.quote(str(REPOSITORY))} && uv tool install ."})
+    tutorial = Tutorial(project, {"uv tool install": f"cd {shlex.quote(str(REPOSITORY))} && uv tool install"})
     tutorial.environment = {name: value for name, value in os.environ.items() if not name.startswith(("ANSIBLE_", "PYTHON"))} | {
         "PATH": f"{programs}:{os.environ['PATH']}",
         "UV_TOOL_DIR": str(tmp_path / "tools"),
