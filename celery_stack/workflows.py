@@ -229,7 +229,10 @@ def _deploy(request: Request) -> int:
         quiet = {"CELERY_STACK_SUMMARY": "failure"} if request.as_json else {}
         lab = replace(untagged, operation=OPERATIONS["lab-hosts"], values=kept, environment={**request.environment, **quiet})
         status, log = _lab(lab), _deploy_log(site)
-        status = status or play(request, *site.sources(), *_words(request), log=log)
+        # Otherwise the playbook checks the status itself, for its summary.
+        later = {} if request.as_json else {"CELERY_STACK_STATUS_FOLLOWS": "yes"}
+        deploy = replace(request, environment={**request.environment, **later})
+        status = status or play(deploy, *site.sources(), *_words(request), log=log)
         if status or request.as_json or request.check:
             return status
         print()

@@ -32,17 +32,5 @@
         - "'redis' not in group_names"
 
     - name: Show the plan or the summary at the end of the run
-      celery_platform.stack._outcome:
-        end: true
-        missing: "{{ __missing if ansible_check_mode else {} }}"
-      vars:
-        # The conditions under which the roles stop early in check mode.
-        __missing:
-          packages: "{{ __probe.missing_packages | default([]) }}"
-          certificate: "{{ 'pki' in site_roles and pki_private_ca | bool
-            and not (pki_client_key_file in __probe.paths and __pki.ca_file is file) }}"
-          monitors: "{{ 'celery_monitor' in site_roles and not __celery_monitor.deployed }}"
-          application: "{{ celery_app_name if __is_new else '' }}"
-          commands: "{{ celery_app_deploy_commands if __is_new and inventory_hostname == __celery_app.first_host else [] }}"
-        __is_new: "{{ 'celery_app' in site_roles and __site.deploys_application and not (__probe.deployed and __celery_app.deployed) }}"
+      ansible.builtin.import_tasks: tasks/end_notes.yml
       tags: [always]

@@ -81,6 +81,11 @@
   any_errors_fatal: true
   max_fail_percentage: 0
   tasks:
+    - name: Show the order of the hosts at the end of the run
+      celery_platform.stack._outcome:
+        batch: "{{ ansible_play_batch }}"
+      tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]
+
     - name: Start the new revision
       ansible.builtin.import_role:
         name: celery_platform.stack.celery_app

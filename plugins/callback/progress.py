@@ -54,7 +54,7 @@ from ansible import context
 from ansible.plugins.callback.default import CallbackModule as Default
 from ansible.utils.color import ANSIBLE_COLOR
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.text import duration, printable
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import outcome, recording, run_state
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import outcome, outcome_text, recording, run_state
 
 #: Columns of a part's name.
 NAME_WIDTH = 52
@@ -203,7 +203,8 @@ class CallbackModule(Default):
             deploy = outcome.take(stats, recording.is_dry())
             if self._failed or self.get_option("summary") == "always":
                 verdict = {"succeeded": not self._failed, "changed": any(counts["changed"] for counts in hosts.values())}
-                self._say(json.dumps(verdict | self._summary | {"hosts": hosts} | (deploy.as_json() if deploy else {}), indent=2))
+                plan = deploy.as_json() | {"summary": outcome_text.text(deploy)} if deploy else {}
+                self._say(json.dumps(verdict | self._summary | {"hosts": hosts} | plan, indent=2))
         elif self._failed and not self._plain and C.DEFAULT_LOG_PATH:
             self._say(f"\nFull Ansible log: {os.path.relpath(C.DEFAULT_LOG_PATH)}")
 

@@ -8,11 +8,13 @@ description:
   - Private to the collection. It contacts no host. A callback prints the plan or the summary after the recap.
 options:
   commands: {description: The commands that the host has run or would run., type: list, elements: str, default: []}
-  end: {description: Whether the host has reached the end of the deploy., type: bool, default: false}
-  missing:
+  batch: {description: The hosts that switch together with this host., type: list, elements: str}
+  health: {description: The C(summary) and the C(problems) of the deployment's status., type: dict}
+  end: {description: "The name of the host's broker, when the host has reached the end of the deploy.", type: str}
+  new:
     description: >-
-      For a dry run, what the host lacks, so that tasks were skipped. The keys are C(packages), C(certificate), C(monitors),
-      C(application), and C(commands) for the deploy commands of that application.
+      For a dry run, what the host lacks, so that tasks were skipped. The keys are C(packages), C(certificate), C(monitors), C(application)
+      with its C(name), C(release) and C(commit), that application's deploy C(commands), and the action for each of the host's C(units).
     type: dict
     default: {}
 """
@@ -21,5 +23,9 @@ RETURN = r"""
 changed:
   description: Always false.
   returned: always
+  type: bool
+needs_health:
+  description: Whether the summary needs the deployment's status.
+  returned: if the run ends with a plan or a summary
   type: bool
 """

@@ -33,7 +33,7 @@ fault: {description: "Why the deployed server does not accept connections, or an
 degraded: {description: "A fault that needs no restart, such as full memory, or an empty string.", returned: success, type: str}
 locked_out: {description: Whether the fault is that the server rejects the administrator's passwords., returned: success, type: bool}
 state_removed: {description: Whether a Sentinel's damaged state file was moved away., returned: success, type: bool}
-users_changed: {description: Whether the ACL file was written., returned: success, type: bool}
+users: {description: 'The users that were added, changed or removed, each with that word.', returned: success, type: dict}
 """
 
 import os
@@ -45,6 +45,7 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.host import pending_files, safe_paths
+from ..module_utils.host.restart_reasons import compare
 from ..module_utils.host.systemd_units import Systemd
 from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.redis import cache_owners
@@ -86,6 +87,7 @@ class Preparation:
         self.fault = health.fault
         self.degraded = degradation(health.client) if health.client and not self.is_sentinel else ""
         self.changed = self.state_removed = self.users_changed = False
+        self.users: dict[str, str] = {}
 
     def _at_previous_address(self, systemd: Systemd) -> Client | None:
         """Return a connection to a healthy server that does not listen on the inventory's address yet."""
@@ -283,6 +285,7 @@ class Preparation:
         # Obsolete users stay in the record until they are gone, so that an interrupted run cannot make them look foreign.
         self.record.managed, self.record.kept = sorted(wanted | obsolete), list(others)
         self.changed |= self.record.write(self.acl, self.check)
+        self.users = compare(users_in(self.acl), parse_users(text))
         self.users_changed = self.write(self.acl, text)
         if obsolete and not self.check and (self.client or not self.running):
             if self.client:
@@ -339,7 +342,7 @@ def main() -> None:
         module.fail_json(msg=f"The configuration of {service} was not changed. {error}")
     configured = preparation.managed or preparation.in_use()
     health = {"fault": preparation.fault, "degraded": preparation.degraded, "locked_out": preparation.fault == LOCKED_OUT}
-    files: dict[str, Any] = {"state_removed": preparation.state_removed, "users_changed": preparation.users_changed}
+    files: dict[str, Any] = {"state_removed": preparation.state_removed, "users": preparation.users}
     if module.check_mode and preparation.users_changed:
         # Without the content, which a verbose run would print.
         files[pending_files.NAME] = [{"path": preparation.acl, "state": "file", "content": None}]

@@ -101,6 +101,10 @@ done:
   description: The action for each unit, which is started, restarted, reloaded, enabled, stopped or removed.
   returned: always
   type: dict
+because:
+  description: The reasons for each unit in C(done), such as the paths of changed files.
+  returned: success
+  type: dict
 guessed:
   description: The units in C(done) whose action depends on a file that the dry run could not compute.
   returned: in check mode
@@ -113,7 +117,7 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
-from ..module_utils.host import pending_files
+from ..module_utils.host import pending_files, restart_reasons
 from ..module_utils.host.service_health import FROZEN, earlier_fault, http_fault, repair_warning, resume, unit_fault
 from ..module_utils.host.systemd_units import Systemd, UnitError, digest_of, result_of
 from ..module_utils.host.transactions import Transaction
@@ -247,6 +251,7 @@ def converge(module: AnsibleModule, systemd: Systemd) -> dict[str, Any]:
     for name, fault in faults.items():
         module.warn(repair_warning(name, fault, module.check_mode))
     healthy = [unit for unit in units if unit["name"] not in faults]
+    reasons = restart_reasons.UnitReasons(systemd, units, faults)
     done = (bring_all(systemd, healthy, check=True) if module.check_mode else bring_or_roll_back(systemd, healthy, transactions))["done"]
     errors = []
     for unit in units:
@@ -259,7 +264,7 @@ def converge(module: AnsibleModule, systemd: Systemd) -> dict[str, Any]:
                 errors.append(f"{earlier_fault(name, fault)}\n{error}")
     if errors:
         raise UnitError("\n".join(errors))
-    result = {"changed": bool(done), "done": done}
+    result = {"changed": bool(done), "done": done, "because": reasons.of(done)}
     if module.check_mode:
         result["guessed"] = [unit["name"] for unit in healthy if done.get(unit["name"]) == "restarted" and is_guess(systemd, unit)]
     return result

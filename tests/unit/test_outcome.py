@@ -11,79 +11,148 @@ from types import SimpleNamespace
 import pytest
 from ansible import constants
 from ansible_collections.celery_platform.stack.plugins.module_utils.host import pending_files
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import effects, outcome, recording, run_notes
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import effects, outcome, outcome_text, recording, run_notes
 
 from support import REPOSITORY
 
 REDIS = {"server": {"service": "redis-server.service"}}
 RABBITMQ = {"service": "rabbitmq-server.service"}
-SWITCH = {"release": "b-py3.13", "current": "b-py3.13", "new_release": True, "new_revision": True}
-NOTHING = "Nothing starts, restarts or stops, and no command runs."
+SHOP = {"application": "shop", "state": "active"}
+KEPT = {"release": "a", "commit": "111", "new_release": False, "new_revision": False, "running": {"release": "a", "commit": "111"}}
+NEW = KEPT | {"release": "b", "commit": "", "new_release": True, "new_revision": True}
+CHECK = ("celery_revision", {"application": "shop", "commit": "222"}, NEW)
+QUIET = "No service is interrupted, and no command runs. --diff shows the changed files."
 
 
-def notes(host, *calls, is_dry=True, missing=None):
+def notes(host, *calls, is_dry=True, broker="redis"):
     found = []
     for module, arguments, result in calls:
         call = effects.Call(arguments, result, is_dry)
         found += [(host, run_notes.EFFECT, asdict(effect)) for effect in effects.of_module(module, call)]
         if facts := effects.application_facts(module, call):
             found.append((host, run_notes.APPLICATION, facts))
-    return [*found, *((host, run_notes.GAP, gap) for gap in outcome.gaps_of(missing or {})), (host, run_notes.END, True)]
+    return [*found, (host, run_notes.END, broker)]
+
+
+def text_of(found, is_dry=True, missed=(), changed=()):
+    return outcome_text.text(outcome.of_notes(found, is_dry, missed, changed))
 
 
 def lines(*calls, is_dry=True, **options):
-    text = outcome.of_notes(notes("app", *calls, is_dry=is_dry, **options), is_dry, []).text()
+    text = text_of(notes("app", *calls, is_dry=is_dry, **options), is_dry, changed=["app"])
     return [" ".join(line.split()) for line in text.splitlines()[3:] if line]
 
 
-def test_plan_groups_equal_hosts_and_says_what_it_has_not_tried():
-    done = {"done": {"celery-shop-beat.service": "restarted", "celery-shop-worker@old.service": "removed"}}
-    switch = ("celery_revision", {"application": "shop"}, SWITCH | done | {"differences": {"secrets": {"DB_PASSWORD": "changed"}}})
+def test_plan_groups_equal_hosts_and_says_what_it_cannot_know():
+    units = {"beat": ("restarted", ["a new release", "DB_PASSWORD"]), "old": ("removed", ["the inventory no longer has it"])}
+    result = NEW | {"differences": {"secrets": {"DB_PASSWORD": "changed"}, "queues": {"reports": "added"}}}
+    result |= {"done": {unit: done for unit, (done, _) in units.items()}, "because": {unit: why for unit, (_, why) in units.items()}}
+    calls = ("celery_build", {}, {"built": True, "path": "/releases/b"}), CHECK, ("celery_revision", SHOP, result)
+    batches = [(host, run_notes.BATCH, batch) for batch in (["app3"], ["app1", "app2", "data"]) for host in batch]
+    found = [note for host in ("app2", "app1", "app3") for note in notes(host, *calls)] + notes("data") + batches
 
-    plan = outcome.of_notes(notes("app2", switch) + notes("app1", switch) + notes("data"), True, []).text("status")
-
-    assert plan.splitlines() == [
+    assert text_of(found).splitlines() == [
         "Plan of the deploy. This dry run has changed nothing.",
         "",
-        "app1, app2:",
-        "  switch           shop to the release b-py3.13",
+        "app1, app2, app3:",
+        "  shop runs commit 111 (release a), and would run commit 222 (release b).",
+        "  build            the release b",
         "  change           the secret DB_PASSWORD of shop",
-        "  restart          celery-shop-beat.service",
-        "  stop and remove  celery-shop-worker@old.service",
+        "  add              the queue reports of shop",
+        "  restart          beat (a new release, DB_PASSWORD)",
+        "  stop and remove  old (the inventory no longer has it)",
         "",
         "data:",
-        f"  {NOTHING}",
+        "  No changes.",
         "",
-        "Not predicted:",
+        "Order of the switch: app3; then app1, app2.",
+        "",
+        "A dry run cannot know:",
+        f"  {outcome.UNBUILT.format('shop')}",
         f"  {outcome.UNTRIED.format('shop')}",
     ]
 
 
-def test_summary_has_the_release_its_commit_and_the_services():
-    check = ("celery_revision", {"application": "shop", "commit": "0123456789ab-dirty"}, SWITCH)
-    services = {"done": {"a": "started"}, "services": {"a": "active", "b": "finishing", "c": "active"}}
+def test_plan_without_changes_is_one_line():
+    found = [note for host in ("app1", "app2") for note in notes(host, ("celery_revision", SHOP, KEPT | {"done": {}, "because": {}}))]
 
-    assert lines(check, ("celery_revision", {"application": "shop"}, SWITCH | services), is_dry=False) == [
-        "switched shop to the release b-py3.13",
-        "started a",
-        "shop has the release b-py3.13, from the commit 0123456789ab-dirty.",
-        "Its services, when the deploy last saw them: 2 active, 1 finishing.",
+    assert text_of(found) == "Plan of the deploy: no changes. shop runs commit 111 (release a)."
+    assert QUIET in text_of(found, changed=["app2"])
+
+
+def test_plan_without_the_switch_keeps_the_running_release():
+    assert lines(CHECK)[0] == "shop runs commit 111 (release a)."
+
+
+def test_summary_has_the_commit_the_busy_workers_and_the_health():
+    result = NEW | {"done": {"a": "started"}, "because": {"a": ["it is new"]}, "services": {"a": "active", "b": "finishing"}}
+    health = ("app", run_notes.HEALTH, {"summary": "NOT HEALTHY: 1 problem.", "problems": ["The disk is full."]})
+
+    assert text_of([*notes("app", CHECK, ("celery_revision", SHOP, result), is_dry=False), health], is_dry=False).splitlines()[3:] == [
+        "  shop now runs commit 222 (release b), in place of commit 111 (release a).",
+        "  started  a (it is new)",
+        "  b was still finishing tasks with its old code.",
+        "",
+        "Health: NOT HEALTHY: 1 problem.",
+        "  The disk is full.",
     ]
 
 
-@pytest.mark.parametrize("missing", [{"packages": ["nginx"]}, {"certificate": True}, {"monitors": True}, {"application": "shop"}])
-def test_plan_does_not_promise_a_quiet_run_where_tasks_were_skipped(missing):
-    plan = lines(missing=missing)
+@pytest.fixture
+def kept_notes(tmp_path, monkeypatch):
+    monkeypatch.setattr(constants, "DEFAULT_LOCAL_TMP", str(tmp_path))
+    run_notes.begin()
+    yield
+    run_notes.end()
 
-    assert (NOTHING in plan, "Not predicted:" in plan) == (False, True)
+
+@pytest.mark.parametrize("lacking", [{"packages": ["nginx"]}, {"certificate": True}, {"monitors": True}])
+def test_plan_does_not_promise_a_quiet_run_where_tasks_were_skipped(kept_notes, lacking):
+    outcome.note_new_host("app", lacking)
+
+    plan = text_of([*run_notes.end(), *notes("app")])
+
+    assert ("No " in plan, "A dry run cannot know:" in plan) == (False, True)
+
+
+def test_plan_of_a_new_host_has_its_release_its_commands_and_its_services(kept_notes):
+    application = {"name": "shop", "release": "b", "commit": "222"}
+    outcome.note_new_host("app", {"application": application, "commands": ["migrate"], "units": {"worker": "started", "nginx": "enabled"}})
+
+    assert text_of([*run_notes.end(), *notes("app")]).splitlines()[3:9] == [
+        "  shop would run commit 222 (release b).",
+        "  add    the application shop",
+        "  build  the release b",
+        "  run    migrate",
+        "  start  worker (it is new)",
+        "",
+    ]
 
 
 def test_host_that_has_failed_gets_no_plan():
     plan = outcome.of_notes(notes("app1") + notes("app2"), True, ["app2"])
 
     assert list(plan.hosts) == ["app1"]
-    assert "incomplete, because these hosts failed or were unreachable: app2." in plan.text()
+    assert "incomplete, because these hosts failed or were unreachable: app2." in outcome_text.text(plan)
     assert outcome.of_notes(notes("app1")[:-1], True, []) is None
+
+
+def restart_of_redis(role, **arguments):
+    live = {"changed": False, "role": role, "restart": ["tcp-backlog: can't set immutable config"]}
+    return [("redis_live", REDIS, live), ("redis_restart", REDIS | arguments, {"changed": True})]
+
+
+@pytest.mark.parametrize(
+    ("calls", "broker", "impact"),
+    [
+        (restart_of_redis("master"), "redis", "with a pause of tasks until it is back"),
+        (restart_of_redis("master"), "rabbitmq", "without a pause of tasks, but with a pause of its results"),
+        (restart_of_redis("master", sentinels=["a"]), "redis", "after a failover, with a pause of tasks for some seconds"),
+        (restart_of_redis("slave", sentinels=["a"]), "redis", "as a replica, without a pause of tasks"),
+    ],
+)
+def test_restart_of_redis_has_its_reason_and_its_impact(calls, broker, impact):
+    assert lines(*calls, broker=broker) == [f"restart redis-server.service (tcp-backlog), {impact}"]
 
 
 @pytest.mark.parametrize(
@@ -93,26 +162,38 @@ def test_host_that_has_failed_gets_no_plan():
         ([("redis_live", REDIS, {"changed": True, "role": ""})], ["may restart redis-server.service (its settings could not be compared)"]),
         (
             [("redis_live", REDIS, {"changed": True, "role": "master", "settings": ["maxmemory", "user shop"]})],
-            ["change the running redis-server.service (maxmemory)", NOTHING],
+            ["change the settings of redis-server.service (maxmemory), without a restart", QUIET],
         ),
         (
             [
                 ("_redis_repair", REDIS | {"fault": "it is stopped"}, {"changed": True, "done": ""}),
-                ("redis_live", REDIS, {"changed": True, "role": "", "done": "started"}),
+                ("redis_live", REDIS | {"fault": "it is stopped"}, {"changed": True, "role": "", "done": "started"}),
             ],
-            ["start redis-server.service"],
+            ["start redis-server.service (it is stopped)"],
         ),
         (
-            [("redis_restart", REDIS | {"sentinels": ["a:26379"]}, {"changed": True})],
-            ["restart redis-server.service (after a failover, if it is the master)"],
+            [("redis_prepare", REDIS, {"configured": True, "users": {"old": "removed"}})],
+            ["remove the user old of redis-server.service", QUIET],
         ),
-        ([("rabbitmq_restart", RABBITMQ, {"done": "restarted", "because": ["a"]})], ["restart rabbitmq-server.service"]),
         (
-            [("rabbitmq_restart", RABBITMQ | {"fault": "it is frozen"}, {"done": "restarted", "because": []})],
-            ["may restart rabbitmq-server.service (it is frozen)"],
+            [("rabbitmq_restart", RABBITMQ | {"cluster": [*"abc"]}, {"done": "restarted", "because": ["a.conf"]})],
+            ["restart rabbitmq-server.service (a.conf), one node at a time, without a pause of tasks"],
+        ),
+        (
+            [("rabbitmq_restart", RABBITMQ | {"fault": "it is frozen", "cluster": [*"ab"]}, {"done": "restarted", "because": []})],
+            ["may restart rabbitmq-server.service (it is frozen), with a pause of tasks until it is back"],
+        ),
+        (
+            [("rabbitmq_definitions", {}, {"changes": ["add queue shop/mail", "add exchange shop/mail", "change user shop: password"]})],
+            ["add the queue shop/mail of RabbitMQ", "change the user shop of RabbitMQ (password), without a restart", QUIET],
+        ),
+        (
+            [("celery_revision", {"state": "absent"}, {"removed": ["old"], "done": {"a": "removed"}})],
+            ["remove the application old", "stop and remove a"],
         ),
         ([("_build_commands", {"application": "shop"}, {"commands": 2})], ["run 2 build commands of shop"]),
         ([("systemd_units", {}, {"done": {"a\x1b[2J\nb": "started"}})], ["start a [2J b"]),
+        ([("systemd_units", {}, {"done": {"a": "reloaded"}, "because": {"a": [*"12345678"]}})], ["reload a (1, 2, 3, 4, 5, 6 and 2 more)"]),
     ],
 )
 def test_plan_is_as_certain_as_the_module(calls, expected):

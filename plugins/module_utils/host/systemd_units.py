@@ -235,24 +235,23 @@ class Systemd:
         """Return the mark of a service that was started, and last reloaded, with all that is wanted now."""
         return self._mark(unit, self.show(unit), fingerprint, reloaded)
 
-    def _files_of(self, unit: str, state: dict[str, str]) -> list[str]:
-        """Return a unit's file and drop-ins. A dry run has not reloaded systemd, so it looks for those that a reload would find."""
+    def marked_files(self, unit: str, state: dict[str, str]) -> list[str]:
+        """Return a unit's file and the drop-ins that its mark covers. A dry run looks for those that a reload of systemd would find."""
         drop_ins = state["DropInPaths"].split()
         if self.files is not DISK:
             folder = f"{self._units}/{unit}.d"
             found = [*drop_ins, *(f"{folder}/{name}" for name in self.files.names(folder) if name.endswith(".conf"))]
             by_name = {os.path.basename(path): path for path in found if self.files.exists(path)}
             drop_ins = [by_name[name] for name in sorted(by_name)]
-        return [state["FragmentPath"], *drop_ins]
+        return [path for path in (state["FragmentPath"], *drop_ins) if path and os.path.basename(path) not in (DROP_IN, SWITCH_DROP_IN)]
 
     def _mark(self, unit: str, state: dict[str, str], fingerprint: str, reloaded: str) -> str:
-        paths = self._files_of(unit, state)
-        own = [path for path in paths if path and os.path.basename(path) not in (DROP_IN, SWITCH_DROP_IN)]
+        own = self.marked_files(unit, state)
         return f"{digest(fingerprint, digest_of(own, self.files))}.{digest(reloaded)}"
 
     def expect(self, unit: str, mark: str) -> bool:
         """Make a unit leave a mark whenever it starts; return whether systemd must reload its files."""
-        command = f"ExecStartPost=-+/bin/ln -sfT {mark} {self._mark_path('%n')}"
+        command = f"ExecStartPost=-+/bin/ln -sfT {mark} {self.mark_path('%n')}"
         text = f"# Written by Ansible. Tells the next run what this was started with.\n[{kind_of(unit)}]\n{command}\n"
         return replace_file(f"{self._units}/{unit}.d/{DROP_IN}", text)
 
@@ -267,7 +266,7 @@ class Systemd:
     def mark_of_running(self, unit: str) -> str:
         """Return the mark of the service that runs; '' if it has left none."""
         try:
-            return os.readlink(self._mark_path(unit))
+            return os.readlink(self.mark_path(unit))
         except OSError:
             return ""
 
@@ -311,7 +310,7 @@ class Systemd:
             self.enable(unit)
         if done == "reloaded":
             self._do("reload", unit)
-            replace_link(self._mark_path(unit), wanted)
+            replace_link(self.mark_path(unit), wanted)
         elif done:
             # One that was stopped by its own failures starts anew, too.
             self("reset-failed", unit)
@@ -338,7 +337,7 @@ class Systemd:
 
     def predates(self, unit: str, paths: Sequence[str]) -> bool:
         """Return whether one of these files was written after the service was last started or reloaded by `bring`."""
-        mark = self._mark_path(unit)
+        mark = self.mark_path(unit)
         if not os.path.islink(mark):
             return False
         if any(map(self.files.is_pending, paths)):
@@ -347,7 +346,7 @@ class Systemd:
 
     def invalidate(self, unit: str) -> None:
         """Make `bring` restart a service even if its files are unchanged."""
-        remove_files(self._mark_path(unit))
+        remove_files(self.mark_path(unit))
 
     def brought(self, pattern: str) -> list[str]:
         """Return the managed units that `bring` has started and `remove` has not removed since, by a name with globs."""
@@ -430,7 +429,7 @@ class Systemd:
         if check:
             return True
         remove_if_empty(folder)
-        remove_files(self._mark_path(unit))
+        remove_files(self.mark_path(unit))
         if managed:
             self("reset-failed", unit)
         self("daemon-reload")
@@ -453,7 +452,7 @@ class Systemd:
         Raises:
             UnitError: if it does not stop, or does not start again.
         """
-        remove_files(f"{self._units}/{unit}.d/{DROP_IN}", self._mark_path(unit))
+        remove_files(f"{self._units}/{unit}.d/{DROP_IN}", self.mark_path(unit))
         remove_if_empty(f"{self._units}/{unit}.d")
         self("daemon-reload")
         # A newly installed service stays off: with its package's configuration it would listen on all addresses, without a password.
@@ -520,7 +519,8 @@ class Systemd:
         """Return the end of each unit's journal, under a heading."""
         return "\n".join(f"Last lines of the journal of {unit}:\n{self.journal(unit)}" for unit in units)
 
-    def _mark_path(self, unit: str) -> str:
+    def mark_path(self, unit: str) -> str:
+        """Return the link in which a service leaves its mark."""
         return f"{self._run}/{unit}.fingerprint"
 
     def _do(self, verb: str, unit: str) -> None:

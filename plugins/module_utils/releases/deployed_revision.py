@@ -41,17 +41,13 @@ def _assignments(text: str) -> dict[str, str]:
     return {name: re.sub(r"\\([\s\S])", r"\1", double) or single or bare for name, double, single, bare in ASSIGNMENT.findall(text)}
 
 
-def differences(old: Revision, new: Revision) -> dict[str, dict[str, str]]:
-    """Return the `variables` and the `secrets` that are `added`, `changed` or `removed`, by name; {} if a revision is damaged."""
-
-    def compare(before: dict[str, str], after: dict[str, str]) -> dict[str, str]:
-        found = {name: "changed" if name in before else "added" for name, value in after.items() if before.get(name) != value}
-        return found | {name: "removed" for name in before if name not in after}
-
-    try:
-        return {"variables": compare(old.variables(), new.variables()), "secrets": compare(old.secrets(), new.secrets())}
-    except (OSError, ValueError):
-        return {}
+def origin_of(path: str) -> dict[str, Any]:
+    """Return `Revision.origin` for the directory of a release."""
+    release = Path(path or "/")
+    with suppress(OSError, ValueError, LookupError, TypeError):
+        history = json.loads((release.parent / HISTORY_FILE).read_bytes())
+        return {"commit": printable(history["releases"][release.name]["commit"], 100), "commands": history.get("commands")}
+    return {}
 
 
 def _addresses(host: str) -> list[str]:
@@ -120,11 +116,7 @@ class Revision:
 
     def origin(self) -> dict[str, Any]:
         """Return the release's Git `commit` and the digests of the last deploy's `commands`, as far as the host's history has them."""
-        release = Path(self.release() or "/")
-        with suppress(OSError, ValueError, LookupError, TypeError):
-            history = json.loads((release.parent / HISTORY_FILE).read_bytes())
-            return {"commit": printable(history["releases"][release.name]["commit"], 100), "commands": history.get("commands")}
-        return {}
+        return origin_of(self.release())
 
     def profile(self) -> dict[str, Any]:
         """Return the facts that the filter `storage_plans` compares. They contain no secret. A damaged revision has an `error`."""

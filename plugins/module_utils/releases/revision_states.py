@@ -14,13 +14,14 @@ from ..host.systemd_units import Systemd, UnitError
 from ..upgrades import steps as upgrades
 from .activation import Activation
 from .application_removal import producer_drop_ins, remove_others, remove_producers, units_of_application
-from .deployed_revision import Revision, differences
+from .deployed_revision import Revision, origin_of
 from .host_revisions import HostRevisions
 from .restoration import Restoration
 from .revision_check import RevisionCheck
 from .revision_switch import RevisionSwitch
 from .revisions import RELEASE, locked
 from .service_errors import ReleaseKept, ReleaseRejected
+from .switch_reasons import SwitchReasons
 
 Result = dict[str, Any]
 
@@ -122,17 +123,17 @@ def _activate(module: AnsibleModule, systemd: Systemd) -> Result:
     result = _describe(revisions)
     result["migrates"] = upgrades.needs_migration(module.params["path"])
     switches = revisions.new_revision() or result["migrates"]
-    if revisions.new_revision() and revisions.running():
-        result["differences"] = differences(Revision(revisions.current), Revision(revisions.next, revisions.files))
+    reasons = SwitchReasons(revisions, systemd)
+    result["differences"] = reasons.differences
     switch = RevisionSwitch(module, systemd, revisions)
     if module.check_mode:
         done = switch.planned()
-        return result | {"changed": switches or bool(done), "done": done}
+        return result | {"changed": switches or bool(done), "done": done, "because": reasons.of(done)}
     upgrades.before_switch(module, systemd)
     activation = Activation(module, systemd, revisions, switch)
     with _failure_note(module):
         done = activation.activate()
-    return result | {"changed": switches or bool(done or systemd.removed), "done": done} | activation.outlook()
+    return result | {"changed": switches or bool(done or systemd.removed), "done": done, "because": reasons.of(done)} | activation.outlook()
 
 
 def _finish(module: AnsibleModule, systemd: Systemd) -> None:
@@ -154,7 +155,10 @@ def _revert(module: AnsibleModule, systemd: Systemd) -> Result:
 
 
 def _describe(revisions: HostRevisions) -> Result:
+    running = Revision(revisions.current)
     return {
+        "running": {"release": Path(running.release()).name, "commit": running.origin().get("commit", "")},
+        "commit": origin_of(revisions.files.real_path(f"{revisions.next}/{RELEASE}")).get("commit", ""),
         "revision": revisions.wanted,
         "release": revisions.release(),
         "new_revision": revisions.new_revision(),

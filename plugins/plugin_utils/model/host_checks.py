@@ -100,6 +100,11 @@ class HostChecks(Section):
             units += [unit["name"] for unit in model.exporters.celery_units if "state" not in unit and self.settings.group("celery_worker")]
         return units + [model.firewall.unit] * (self.settings.text("firewall_state") == "present") + self.application_units
 
+    @derived
+    def expected_running(self) -> list[dict[str, str]]:
+        """The units that must run, as the module systemd_units takes them."""
+        return [{"name": unit, "state": "running"} for unit in self.units or self.application_units]
+
     def _servers(self) -> dict[str, Any]:
         servers = {"sentinel": self.model.redis_sentinel.server} if self._has("redis_sentinel") else {}
         if self._has("redis"):

@@ -35,7 +35,7 @@ NO_BACKUPS = "No backup is configured. To keep tasks and dead letters through a 
 
 
 def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
-    """Return the status. `extra` has the `duties` of the application hosts, for an upgrade."""
+    """Return the status. `extra` has the `duties` of the application hosts, for an upgrade, and the `health` for a deploy's summary."""
     first, groups = fleet.host(), fleet.groups
     names = {host: {"celery_app_name": fleet.host(host).application} for host in fleet.members(*APPLICATION_GROUPS)}
     answers = fleet.ask(fleet.hosts, lambda host: dict(_first_calls(fleet, host)))
@@ -82,7 +82,8 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
     # Only RabbitMQ reports no number of scheduled tasks.
     if not fleet.members("monitoring") and any(queue.get("scheduled", 0) is None for queue in queues):
         notes.append("Late queues are not detected: RabbitMQ does not report how long tasks have waited. A monitoring host estimates it.")
-    return replace(_report(status, options, notes, fleet.coloured), extra={"duties": duties})
+    health = {"summary": status["summary"], "problems": status["problems"]}
+    return replace(_report(status, options, notes, fleet.coloured), extra={"duties": duties, "health": health})
 
 
 def _report(status: Mapping[str, Any], options: Mapping[str, Any], notes: Sequence[str], coloured: bool) -> Report:

@@ -5,9 +5,10 @@ from __future__ import annotations
 import os.path
 import re
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
+from ...module_utils.host.restart_reasons import NEW
 from ...module_utils.host.service_health import STOPPED
 
 Values = Mapping[str, Any]
@@ -16,7 +17,6 @@ Values = Mapping[str, Any]
 PAST = {
     "build": "built",
     "run": "ran",
-    "switch": "switched",
     "add": "added",
     "change": "changed",
     "remove": "removed",
@@ -28,10 +28,23 @@ PAST = {
     "stop and remove": "stopped and removed",
     "enable": "enabled",
 }
+#: The words for each impact on the broker, and on a Redis that is not the broker.
+IMPACTS = {
+    "none": ("without a restart",) * 2,
+    "replica": ("as a replica, without a pause of tasks",) * 2,
+    "node": ("one node at a time, without a pause of tasks",) * 2,
+    "failover": ("after a failover, with a pause of tasks for some seconds", "after a failover, without a pause of tasks"),
+    "outage": ("with a pause of tasks until it is back", "without a pause of tasks, but with a pause of its results"),
+    "no majority": ("with a pause of tasks until it is back",) * 2,
+    "cache": ("with the loss of its cached values",) * 2,
+}
 _ACTIONS = {past: action for action, past in PAST.items()}
 #: A file of an application's next revision. The switch names the secrets in it.
 _IN_REVISION = re.compile(r"/etc/celery/[^/]+/next/")
 _UNIT_FILE = re.compile(r"/etc/systemd/system/[^/@]+\.(service|timer)")
+_DEFINITION = re.compile(r"(?P<action>add|change|remove) (?P<kind>vhost|user|queue|policy|permission) (?P<name>.+?)(: (?P<settings>.+))?")
+#: With fewer nodes, a quorum queue has no majority while one of them restarts.
+LEAST_REDUNDANT_NODES = 3
 
 
 @dataclass(frozen=True)
@@ -42,9 +55,12 @@ class Effect:
     action: str
     #: A unit, a command, or a phrase.
     subject: str
-    detail: str = ""
+    #: The causes of a unit's action, or the names of the settings that change.
+    reasons: tuple[str, ...] = ()
     #: False if the dry run could not make the real run's decision.
     certain: bool = True
+    #: What a broker's clients notice; a key of IMPACTS.
+    impact: str = ""
 
 
 @dataclass(frozen=True)
@@ -61,24 +77,33 @@ class Call:
         return str(self.arguments["server"]["service"])
 
 
-def _on_unit(unit: str, done: str, detail: str = "", certain: bool = True) -> Effect:
-    return Effect("stop and remove" if done == "removed" else _ACTIONS[done], unit, detail, certain)
+def _on_unit(unit: str, done: str, *reasons: str, certain: bool = True, impact: str = "") -> Effect:
+    action = "stop and remove" if done == "removed" else _ACTIONS[done]
+    return Effect(action, unit, tuple(filter(None, reasons)), certain, impact)
 
 
 def _units(call: Call) -> Iterator[Effect]:
     for unit, done in call.result.get("done", {}).items():
-        yield _on_unit(unit, done, certain=unit not in call.result.get("guessed", ()))
+        reasons = call.result.get("because", {}).get(unit, ())
+        is_cache = done == "restarted" and unit.endswith("-server@cache.service")
+        yield _on_unit(unit, done, *reasons, certain=unit not in call.result.get("guessed", ()), impact="cache" if is_cache else "")
+
+
+def _named(kind: str, differences: Mapping[str, str], owner: str) -> Iterator[Effect]:
+    for name, difference in sorted(differences.items()):
+        yield Effect(_ACTIONS[difference], f"the {kind} {name} of {owner}")
 
 
 def _revision(call: Call) -> Iterator[Effect]:
-    application, result = call.arguments.get("application"), call.result
+    application, result = call.arguments.get("application", ""), call.result
+    if call.arguments.get("state") == "absent":
+        yield from (Effect("remove", f"the application {name}") for name in result["removed"])
     if result.get("migrates"):
         yield Effect("stop and remove", "the services of Celery Platform 0.1.0")
-    if "done" in result and result.get("new_release"):
-        yield Effect("switch", f"{application} to the release {result['release']}")
+    elif "because" in result and not result["running"]["release"]:
+        yield Effect("add", f"the application {application}")
     for kind, names in result.get("differences", {}).items():
-        for name, difference in sorted(names.items()):
-            yield Effect(_ACTIONS[difference], f"the {kind.removesuffix('s')} {name} of {application}")
+        yield from _named(kind.removesuffix("s"), names, application)
     yield from _units(call)
 
 
@@ -95,28 +120,36 @@ def _build_commands(call: Call) -> Iterator[Effect]:
 
 
 def _acl(call: Call) -> Iterator[Effect]:
-    if call.result.get("users_changed") and call.result.get("configured"):
-        yield Effect("change", f"the users or passwords of {call.service}")
+    # A new server gets all its users at its start.
+    if call.result.get("configured"):
+        yield from _named("user", call.result.get("users", {}), call.service)
 
 
 def _redis_live(call: Call) -> Iterator[Effect]:
-    if done := call.result.get("done"):
-        yield _on_unit(call.service, done)
-    if call.result.get("changed") and not call.result.get("role"):
-        yield Effect("restart", call.service, "its settings could not be compared", certain=False)
-    names = [name for name in call.result.get("settings", ()) if name not in (done, "started", "enabled", "takeover", "TLS")]
-    if settings := [name for name in names if not name.startswith("user ")]:
-        yield Effect("change", f"the running {call.service}", ", ".join(settings))
+    result, changes = call.result, call.result.get("settings", ())
+    if done := result.get("done"):
+        is_restart = done == "restarted"
+        reason = "TLS, or a takeover" if is_restart else call.arguments.get("fault", "")
+        yield _on_unit(call.service, done, reason, impact="outage" if is_restart and "sentinel" not in call.arguments else "")
+    if result.get("changed") and not result.get("role"):
+        yield Effect("restart", call.service, ("its settings could not be compared",), certain=False)
+    names = [name for name in changes if name not in (done, "started", "enabled", "takeover", "TLS")]
+    if settings := tuple(name for name in names if not name.startswith("user ")):
+        yield Effect("change", f"the settings of {call.service}", settings, impact="none")
+    # `redis_restart` follows for these reasons.
+    if reasons := [reason.partition(": ")[0].removesuffix(" is newer") for reason in result.get("restart", ())]:
+        yield _on_unit(call.service, "restarted", *reasons, impact="replica" if result["role"] == "slave" else "")
 
 
 def _redis_restart(call: Call) -> Iterator[Effect]:
     state = call.arguments.get("state", "restarted")
     if not call.result.get("changed") or state == "handed_over":
         return
-    detail = "after a failover" if call.result.get("handed_over") else ""
-    if call.is_dry and call.arguments.get("sentinels"):
-        detail = "after a failover, if it is the master"
-    yield _on_unit(call.service, state, detail)
+    impact = ""
+    if state == "restarted" and not call.arguments.get("is_sentinel"):
+        fails_over = call.arguments.get("sentinels") if call.is_dry else call.result.get("handed_over")
+        impact = "failover" if fails_over else "outage"
+    yield _on_unit(call.service, state, impact=impact)
 
 
 def _redis_repair(call: Call) -> Iterator[Effect]:
@@ -124,24 +157,39 @@ def _redis_repair(call: Call) -> Iterator[Effect]:
     if not call.result.get("changed"):
         return
     if call.is_dry:
-        yield Effect("restart", call.service, fault, certain=False)
+        yield Effect("restart", call.service, (fault,), certain=False)
     else:
         yield _on_unit(call.service, "started" if (fault, done) == (STOPPED, "restarted") else str(done), fault)
 
 
 def _rabbitmq_restart(call: Call) -> Iterator[Effect]:
-    if done := call.result.get("done"):
-        fault = call.arguments.get("fault") or ""
-        # The real run first tries a repair that needs no restart.
-        is_open = call.is_dry and done == "restarted" and bool(fault) and not call.result.get("because")
-        yield _on_unit(call.arguments["service"], done, fault, certain=not is_open)
+    if not (done := call.result.get("done")):
+        return
+    fault = call.arguments.get("fault") or ""
+    files = call.result.get("because", ()) if done == "restarted" else ()
+    # The real run first tries a repair that needs no restart.
+    is_open = call.is_dry and done == "restarted" and bool(fault) and not files
+    impact = ""
+    if done == "restarted":
+        impact = "node" if len(call.arguments.get("cluster", ())) >= LEAST_REDUNDANT_NODES else "no majority"
+    yield _on_unit(call.arguments["service"], done, fault, *files, certain=not is_open, impact=impact)
+
+
+def _rabbitmq_definitions(call: Call) -> Iterator[Effect]:
+    """Name the vhosts, users, queues and policies. Exchanges and bindings follow from the queues, and `--diff` has them."""
+    changes = [_DEFINITION.fullmatch(change) for change in call.result.get("changes", ())]
+    for change in filter(None, changes):
+        settings = tuple(change["settings"].split(", ")) if change["settings"] else ()
+        yield Effect(change["action"], f"the {change['kind']} {change['name']} of RabbitMQ", settings, impact="none" if settings else "")
+    if changes and not any(changes):
+        yield Effect("change", "the exchanges, bindings or limits of RabbitMQ", impact="none")
 
 
 def _rabbitmq_retire(call: Call) -> Iterator[Effect]:
     if call.result.get("changed"):
         yield Effect("stop and remove", "rabbitmq-server.service")
     elif call.is_dry:
-        yield Effect("stop and remove", "rabbitmq-server.service", "once its cluster has forgotten it", certain=False)
+        yield Effect("stop and remove", "rabbitmq-server.service", ("once its cluster has forgotten it",), certain=False)
 
 
 def _change_of(subject: str) -> Callable[[Call], Iterator[Effect]]:
@@ -166,7 +214,7 @@ OF_MODULES: dict[str, Callable[[Call], Iterator[Effect]]] = {
     "rabbitmq_retire": _rabbitmq_retire,
     "rabbitmq_join": _change_of("the members of RabbitMQ's cluster"),
     "rabbitmq_forget": _change_of("the members of RabbitMQ's cluster"),
-    "rabbitmq_definitions": _change_of("the users, queues or policies of RabbitMQ"),
+    "rabbitmq_definitions": _rabbitmq_definitions,
     "firewall_table": _change_of("the firewall's rules"),
 }
 
@@ -184,7 +232,7 @@ def of_files(entries: list[dict[str, Any]], paths: Mapping[str, str], is_dry: bo
             yield Effect("change", f"the secret file {path}")
         # The task that starts a new unit may be one that a dry run skips.
         if is_dry and paths.get(path) == "created" and _UNIT_FILE.fullmatch(path):
-            yield Effect("start", os.path.basename(path), "it is new", certain=False)
+            yield Effect("start", os.path.basename(path), (NEW,), certain=False)
 
 
 def of_service_task(result: Values) -> Iterator[Effect]:
@@ -195,26 +243,32 @@ def of_service_task(result: Values) -> Iterator[Effect]:
 
 
 def application_facts(module: str, call: Call) -> dict[str, Any]:
-    """Return what a module has learned about an application; {} if nothing."""
+    """Return the fields of an `outcome.Application` that a module has learned; {} if none."""
     arguments, result = call.arguments, call.result
-    if module != "celery_revision" or "release" not in result:
+    if module != "celery_revision" or "running" not in result:
         return {}
-    facts = {"name": arguments["application"], "new_revision": result["new_revision"]}
-    if result["new_release"] and arguments.get("commit"):
-        facts["commit"] = arguments["commit"]
+    facts = {"name": arguments["application"], "release": result["release"], "is_new_revision": result["new_revision"]}
+    facts |= {"earlier_release": result["running"]["release"], "earlier_commit": result["running"]["commit"]}
+    # A release keeps the commit of its first build.
+    if commit := result["commit"] or (result["new_release"] and arguments.get("commit")):
+        facts["commit"] = commit
+    if "because" in result:
+        facts["is_switched"] = True
     if "services" in result:
-        facts |= {"release": result["current"], "services": result["services"]}
+        facts["finishing"] = sorted(unit for unit, state in result["services"].items() if state == "finishing")
     return facts
 
 
 def without_repeats(effects: list[Effect]) -> list[Effect]:
-    """Return a host's effects in their order, without those that another one implies or settles."""
+    """Return a host's effects in their order. Reports of one action are merged, and a certain action replaces a possible one."""
     settled = {effect.subject for effect in effects if effect.certain and effect.action in ("start", "restart", "stop and remove")}
-    kept: dict[tuple[str, str], Effect] = {}
-    for effect in effects:
+    kept: dict[object, Effect] = {}
+    for number, effect in enumerate(effects):
         if effect.subject in settled and (not effect.certain or effect.action == "enable"):
             continue
-        # The same command may be due twice, and the settings of a Sentinel change in two steps.
-        distinction = f"{len(kept)}" if effect.action == "run" else effect.detail if effect.action == "change" else ""
-        kept.setdefault((effect.action, f"{effect.subject}\0{distinction}"), effect)
+        # The same command may be due twice.
+        key = number if effect.action == "run" else (effect.action, effect.subject)
+        first = kept.get(key, effect)
+        reasons = tuple(dict.fromkeys((*first.reasons, *effect.reasons)))
+        kept[key] = replace(first, reasons=reasons, impact=first.impact or effect.impact)
     return list(kept.values())

@@ -1,21 +1,35 @@
-"""The last lines of a deploy: the plan of a dry run, or the summary of a real one."""
+"""What a deploy would do, or has done, as data. outcome_text.py words it."""
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
-from ...module_utils.host.text import printable
+from ...module_utils.host.restart_reasons import NEW
 from . import run_notes
-from .effects import PAST, Effect, without_repeats
+from .effects import IMPACTS, Effect, without_repeats
 
-#: The actions that interrupt or start something.
-_DISRUPTIVE = ("run", "start", "restart", "reload", "resume", "stop", "stop and remove")
-UNTRIED = (
-    "Whether the new revision of {} loads, reads all waiting tasks and passes its test. The deploy stops or rolls back if it does not."
-)
+UNBUILT = "Whether the new release of {} builds."
+UNTRIED = "Whether the new revision of {} loads, reads all waiting tasks and passes its test. If not, the deploy stops or rolls back."
+
+
+@dataclass(frozen=True)
+class Application:
+    """An application on a host. A release or a commit is empty if there is none, or if it is unknown."""
+
+    name: str
+    #: The release that the inventory asks for.
+    release: str = ""
+    commit: str = ""
+    #: The release that the host had before the run.
+    earlier_release: str = ""
+    earlier_commit: str = ""
+    is_new_revision: bool = False
+    #: False if --tags has left out the switch.
+    is_switched: bool = False
+    #: The workers whose old processes were still busy at the end of their switch.
+    finishing: list[str] = field(default_factory=list)
 
 
 @dataclass
@@ -24,109 +38,109 @@ class Host:
 
     effects: list[Effect] = field(default_factory=list)
     gaps: list[str] = field(default_factory=list)
-    applications: dict[str, dict[str, Any]] = field(default_factory=dict)
+    applications: list[Application] = field(default_factory=list)
+    broker: str = ""
+    #: Whether Ansible has counted a change, which may be one without an effect, such as that of an ordinary file.
+    is_changed: bool = False
+
+    def impact(self, effect: Effect) -> str:
+        """Return the words for an effect's impact; '' if it has none."""
+        if not effect.impact:
+            return ""
+        on_broker, on_other_redis = IMPACTS[effect.impact]
+        return on_other_redis if self.broker == "rabbitmq" else on_broker
 
 
 @dataclass(frozen=True)
 class Outcome:
-    """What a deploy does, or has done."""
+    """What a deploy would do, or has done."""
 
     is_dry: bool
     hosts: dict[str, Host]
     #: The hosts that have failed or were unreachable.
     missed: list[str]
+    #: The hosts that switch together, in their order.
+    batches: list[list[str]]
+    #: The `summary` and the `problems` of `status`; None if the run has not asked for them.
+    health: dict[str, Any] | None
 
     def gaps(self) -> list[str]:
-        """Return a sentence for each thing that a dry run could not predict."""
+        """Return a sentence for each thing that a dry run cannot know."""
+        if not self.is_dry:
+            return []
         hosts_of: dict[str, list[str]] = {}
         for name, host in self.hosts.items():
             for gap in host.gaps:
                 hosts_of.setdefault(gap, []).append(name)
         gaps = [f"{', '.join(names)}: {gap}" for gap, names in hosts_of.items()]
-        changed = {name for host in self.hosts.values() for name, facts in host.applications.items() if facts["new_revision"]}
-        if self.is_dry and changed:
-            gaps.append(UNTRIED.format(" and ".join(sorted(changed))))
+        builders = [host for host in self.hosts.values() if any(effect.action == "build" for effect in host.effects)]
+        if unbuilt := {one.name for host in builders for one in host.applications if one.release != one.earlier_release}:
+            gaps.append(UNBUILT.format(" and ".join(sorted(unbuilt))))
+        if untried := {one.name for host in self.hosts.values() for one in host.applications if one.is_new_revision}:
+            gaps.append(UNTRIED.format(" and ".join(sorted(untried))))
         return gaps
 
     def as_json(self) -> dict[str, Any]:
         """Return the fields for the command's --json."""
-        actions = [{"host": name, **asdict(effect)} for name, host in self.hosts.items() for effect in host.effects]
-        return {"actions": actions, "not_predicted": self.gaps()}
-
-    def text(self, status_command: str = "") -> str:
-        """Return the plan or the summary. Hosts with the same lines share them."""
-        hosts_of: dict[tuple[str, ...], list[str]] = {}
+        actions, applications = [], []
         for name, host in self.hosts.items():
-            hosts_of.setdefault(tuple(self._lines_of(host)), []).append(name)
-        lines = ["Plan of the deploy. This dry run has changed nothing." if self.is_dry else "Summary of the deploy"]
-        for own, names in hosts_of.items():
-            lines += ["", f"{', '.join(names)}:", *(f"  {line}" for line in own)]
-        if self.missed:
-            lines += ["", f"This is incomplete, because these hosts failed or were unreachable: {', '.join(self.missed)}."]
-        if gaps := self.gaps():
-            lines += ["", "Not predicted:", *(f"  {gap}" for gap in gaps)]
-        if status_command and not self.is_dry:
-            lines += ["", f"To check the health of the whole deployment, run: {status_command}"]
-        return "\n".join(printable(line, replacement=" ") for line in lines)
-
-    def _lines_of(self, host: Host) -> Iterator[str]:
-        verbs = [self._verb(effect) for effect in host.effects]
-        width = max(map(len, verbs), default=0)
-        for verb, effect in zip(verbs, host.effects, strict=True):
-            yield f"{verb:<{width}}  {effect.subject}{f' ({effect.detail})' if effect.detail else ''}"
-        if host.gaps:
-            yield "The deploy does more here than a dry run can predict. See below."
-        elif not any(effect.action in _DISRUPTIVE for effect in host.effects):
-            yield "Nothing starts, restarts or stops, and no command runs." if self.is_dry else "Nothing was started, restarted or stopped."
-        for name, facts in host.applications.items():
-            commit = facts.get("commit", "")
-            if self.is_dry and commit:
-                yield f"The new release of {name} is from the commit {commit}."
-            if "services" in facts:
-                yield f"{name} has the release {facts['release']}{f', from the commit {commit}' if commit else ''}."
-                states = Counter(facts["services"].values())
-                counts = ", ".join(f"{count} {state}" for state, count in sorted(states.items()))
-                yield f"Its services, when the deploy last saw them: {counts or 'none'}."
-
-    def _verb(self, effect: Effect) -> str:
-        if not self.is_dry:
-            return PAST[effect.action]
-        return effect.action if effect.certain else f"may {effect.action}"
+            actions += [{"host": name, **asdict(effect), "impact": host.impact(effect)} for effect in host.effects]
+            applications += [{"host": name, **asdict(application)} for application in host.applications]
+        return {
+            "actions": actions,
+            "applications": applications,
+            "batches": self.batches,
+            "not_predicted": self.gaps(),
+            "health": self.health,
+        }
 
 
-def gaps_of(missing: Mapping[str, Any]) -> Iterator[str]:
-    """Yield what a dry run cannot predict on a host that lacks something. `missing` is the option of the module `_outcome`."""
-    if packages := missing.get("packages"):
-        yield f"The installation of {', '.join(sorted(packages))}, and the start of the services that need these packages."
-    if missing.get("certificate"):
-        yield "The host's first certificate, and the restarts of the services that use it."
-    if missing.get("monitors"):
-        yield "The first build and start of Flower or the Celery exporter."
-    if application := missing.get("application"):
-        yield f"The first build of {application} on this host, and the start of its services."
-        for command in missing.get("commands") or ():
-            yield f"Whether this deploy command runs: {command}"
+def note_new_host(host: str, new: Mapping[str, Any]) -> None:
+    """Note what a dry run has skipped on a host that lacks something. `new` is the option of the module `_outcome`."""
+    effects, gaps = [], []
+    if packages := new.get("packages"):
+        gaps.append(f"The installation of {', '.join(sorted(packages))}, and the settings, users and queues of their services.")
+    if new.get("certificate"):
+        gaps.append("The host's first certificate, and the restarts of running services that use it.")
+    if new.get("monitors"):
+        gaps.append("The first build of Flower or the Celery exporter.")
+    if application := new.get("application"):
+        run_notes.add(host, run_notes.APPLICATION, {**application, "is_new_revision": True, "is_switched": True})
+        effects += [Effect("add", f"the application {application['name']}"), Effect("build", f"the release {application['release']}")]
+        effects += [Effect("run", str(command)) for command in new.get("commands", ())]
+    effects += [Effect("start", unit, (NEW,)) for unit, done in new.get("units", {}).items() if done == "started"]
+    run_notes.add(host, run_notes.EFFECT, *map(asdict, effects))
+    run_notes.add(host, run_notes.GAP, *gaps)
 
 
-def of_notes(notes: Iterable[run_notes.Note], is_dry: bool, missed: Collection[str]) -> Outcome | None:
-    """Return the outcome of a run; None unless a host has reached the end of site.yml."""
-    notes = list(notes)
-    hosts = {name: Host() for name in sorted({name for name, kind, _ in notes if kind == run_notes.END} - set(missed))}
+def _host(notes: Mapping[str, list[Any]], is_changed: bool) -> Host:
+    facts: dict[str, dict[str, Any]] = {}
+    for note in notes.get(run_notes.APPLICATION, ()):
+        facts.setdefault(note["name"], {}).update(note)
+    effects = without_repeats([Effect(**note) for note in notes.get(run_notes.EFFECT, ())])
+    applications = [Application(**fields) for fields in facts.values()]
+    return Host(effects, notes.get(run_notes.GAP, []), applications, notes[run_notes.END][-1], is_changed)
+
+
+def _batches(notes: Iterable[run_notes.Note], hosts: Mapping[str, Host]) -> Iterator[list[str]]:
+    """Yield the batches of the switch, without the hosts on which it changes nothing."""
+    for batch in dict.fromkeys(tuple(value) for _, kind, value in notes if kind == run_notes.BATCH):
+        if switching := [name for name in batch if name in hosts and any(one.is_new_revision for one in hosts[name].applications)]:
+            yield switching
+
+
+def of_notes(notes: list[run_notes.Note], is_dry: bool, missed: Collection[str], changed: Collection[str] = ()) -> Outcome | None:
+    """Return the outcome of a run; None unless a host has reached the end of site.yml. `changed` has the hosts with changed tasks."""
+    by_host: dict[str, dict[str, list[Any]]] = {}
     for name, kind, value in notes:
-        if name not in hosts:
-            continue
-        if kind == run_notes.EFFECT:
-            hosts[name].effects.append(Effect(**value))
-        elif kind == run_notes.GAP:
-            hosts[name].gaps.append(value)
-        elif kind == run_notes.APPLICATION:
-            hosts[name].applications.setdefault(value["name"], {}).update(value)
-    for host in hosts.values():
-        host.effects = without_repeats(host.effects)
-    return Outcome(is_dry, hosts, sorted(missed)) if hosts else None
+        by_host.setdefault(name, {}).setdefault(kind, []).append(value)
+    ended = sorted(name for name, kinds in by_host.items() if run_notes.END in kinds and name not in missed)
+    hosts = {name: _host(by_host[name], name in changed) for name in ended}
+    health = next((value for _, kind, value in notes if kind == run_notes.HEALTH), None)
+    return Outcome(is_dry, hosts, sorted(missed), list(_batches(notes, hosts)), health) if hosts else None
 
 
 def take(stats: Any, is_dry: bool) -> Outcome | None:
     """Return the outcome of the playbook that has just ended, to the first callback that asks."""
     missed = {host for counts in (stats.failures, stats.dark) for host, count in counts.items() if count}
-    return of_notes(run_notes.end(), is_dry, missed)
+    return of_notes(run_notes.end(), is_dry, missed, {host for host, count in stats.changed.items() if count})

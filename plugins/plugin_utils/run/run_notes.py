@@ -24,7 +24,11 @@ EFFECT = "effect"
 APPLICATION = "application"
 #: A sentence about what a dry run could not predict.
 GAP = "gap"
-#: The host has reached the end of site.yml.
+#: The hosts that switch together with this host.
+BATCH = "batch"
+#: The verdict of `status` after a real run.
+HEALTH = "health"
+#: The host has reached the end of site.yml. The value is the name of its broker.
 END = "end"
 
 #: The host, the kind and the value.

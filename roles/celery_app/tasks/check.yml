@@ -25,7 +25,7 @@
     compare: "{{ inventory_hostname == __celery_app.first_host }}"
     releases: "{{ celery_app_home }}/releases"
     keep_releases: "{{ celery_app_keep_releases }}"
-    commit: "{{ __celery_app.fleet_release.commit if __celery_app.joins else __celery_app.packed.commit | default('') }}"
+    commit: "{{ __celery_app.commit | default('') }}"
     rollback: "{{ __celery_app_rollback | default(omit) }}"
     deploy_commands: "{{ celery_app_deploy_commands | map('hash', 'sha256') if __celery_app_rollback is not defined else omit }}"
     keep_release: "{{ site_keep_release }}"

@@ -4,6 +4,8 @@
   ansible.builtin.command:
     cmd: celery-exec --application {{ celery_app_name }} {{ item }}
     expand_argument_vars: false
+    # With a path that cannot exist, check mode reports a change instead of skipping the task.
+    creates: /dev/null/commands
   environment:
     CELERY_REVISION: "{{ __celery_app_commands.revision }}"
   loop: "{{ __celery_app_commands.list }}"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import os.path
 import re
 from dataclasses import dataclass
 from typing import Any
@@ -135,6 +136,19 @@ class Release(Section):
     def release_directory(self) -> str:
         application = self.model.celery_app
         return self.running_value("release") if application.fleet.keeps_release else f"{application.home()}/releases/{self.release}"
+
+    @derived
+    def commit(self) -> str:
+        """The commit of the wanted release's source; empty if it is unknown."""
+        fleet = self.model.celery_app.fleet
+        if fleet.joins:
+            return fleet.fleet_release["commit"]
+        return "" if fleet.keeps_release else str(self.packed.get("commit", ""))
+
+    @derived
+    def first_release(self) -> dict[str, str]:
+        """The application of a new host, for the plan of a dry run."""
+        return {"name": self.model.celery_app.name, "release": os.path.basename(self.release_directory), "commit": self.commit}
 
     @derived
     def running(self) -> dict[str, Any]:

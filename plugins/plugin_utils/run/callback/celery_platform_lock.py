@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import sys
 import time
 from pathlib import Path
@@ -10,9 +9,15 @@ from typing import Any
 
 from ansible import constants, context
 from ansible.plugins.callback import CallbackBase
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import command
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import PLAYBOOKS
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import effects, outcome, recording, run_notes, run_state
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import (
+    effects,
+    outcome,
+    outcome_text,
+    recording,
+    run_notes,
+    run_state,
+)
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run.run_lock import UNLOCKED
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.scope import contents, is_own_file, requested_playbooks
 
@@ -112,11 +117,9 @@ class CallbackModule(CallbackBase):
     def _show_outcome(self, stats: Any) -> None:
         if not (found := outcome.take(stats, recording.is_dry())):
             return
-        # `celery-stack deploy` shows the status next.
-        status = "" if "CELERY_PLATFORM_PARTS" in os.environ else command("status")
         is_readable = constants.DEFAULT_STDOUT_CALLBACK.rpartition(".")[2] in READABLE
         sys.stdout.flush()
-        self._display.display(f"\n{found.text(status)}", stderr=not is_readable, caplevel=OUTPUT)
+        self._display.display(f"\n{outcome_text.text(found)}", stderr=not is_readable, caplevel=OUTPUT)
 
 
 def _runs_operation() -> bool:
