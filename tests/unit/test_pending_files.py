@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import grp
+import json
 import os
 import pwd
 import random
@@ -13,10 +14,10 @@ import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.host import pending_files
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.pending_files import DISK, PendingFiles
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.systemd_units import Systemd, digest_of
-from ansible_collections.celery_platform.stack.plugins.module_utils.releases.deployed_revision import Revision, differences
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases.host_revisions import HostRevisions
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases.revision_switch import RevisionSwitch
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases.revisions import contents_of, identity, shared_digest
+from ansible_collections.celery_platform.stack.plugins.module_utils.releases.switch_reasons import SwitchReasons
 from ansible_collections.celery_platform.stack.plugins.modules import config_files, systemd_units
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run.recording import pending_entries
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.syntax.containers import shell_exports
@@ -97,6 +98,8 @@ def test_only_a_write_makes_a_file_newer(tmp_path):
 def service(tmp_path):
     """Return a function that plans a running service, which reads `settings` and reloads `rules`, after pending changes."""
     write([entry(tmp_path / name, content="old") for name in ("web.service", "settings", "rules")])
+    for file in tmp_path.iterdir():
+        os.utime(file, (1, 1))
     state = f"ActiveState=active\nSubState=running\nUnitFileState=enabled\nFragmentPath={tmp_path}/web.service\nDropInPaths=\n"
     unit = {"name": "web.service", "state": "started", "ready": None}
     unit |= {"files": [f"{tmp_path}/settings"], "reload_files": [f"{tmp_path}/rules"]}
@@ -108,6 +111,7 @@ def service(tmp_path):
         if not systemd.mark_of_running("web.service"):
             (tmp_path / "web.service.fingerprint").symlink_to(systemd.mark("web.service", *systemd_units.fingerprints(systemd, unit)))
         result = systemd_units.converge(module, systemd)
+        plan.reasons = result["because"].get("web.service")
         return result["done"].get("web.service"), bool(result["guessed"])
 
     assert plan() == (None, False)
@@ -126,6 +130,7 @@ def service(tmp_path):
 )
 def test_dry_run_predicts_the_action_for_a_pending_file(tmp_path, service, name, action):
     assert service(entry(tmp_path / name, content="new")) == (action, False)
+    assert service.reasons == ([str(tmp_path / name)] if action else None)
 
 
 def test_file_that_returns_to_the_loaded_version_needs_no_restart(tmp_path, service):
@@ -164,16 +169,43 @@ def test_only_the_container_whose_file_changes_restarts(tmp_path):
 
 
 @pytest.mark.parametrize("in_container", [False, True])
-def test_differences_name_secrets_but_no_part_of_their_values(tmp_path, in_container):
-    def revision(name, key, **secrets):
+def test_switch_names_its_reasons_but_no_part_of_a_secret(tmp_path, in_container):
+    def revision(folder, region, queues, key, **secrets):
         file, text = "secret.env", "".join(f'{variable}="{value}"\n' for variable, value in secrets.items())
         if in_container:
             file, text = "credentials/environment", shell_exports(secrets)
-        files = {file: text, "credentials/key": key, "celery.env": f'REGION="{name}"\nTZ=UTC\n'}
-        return Revision(str(tmp_path / name), PendingFiles(entry(tmp_path / name / path, content=text) for path, text in files.items()))
+        variables = (
+            f"REGION={region}\nCELERY_PLATFORM_QUEUES='{json.dumps(queues)}'\nCELERY_PLATFORM_SECRET_VARIABLES={','.join(secrets)}\n"
+        )
+        files = {file: text, "credentials/key": key, "celery.env": variables, "platform.conf": key}
+        files |= {"units/beat.service": "same", "units/worker.service": region}
+        return [entry(tmp_path / "shop" / folder / path, content=text) for path, text in files.items()]
 
-    old = revision("old", "1", SAME="a", GONE="b", PASSWORD="c")
-    new = revision("new", "2", SAME="a", PASSWORD="it's\nexport LEAK=1\nLEAK=", NEW="")
+    write(revision("revisions/1", "north", ["mail"], "1", SAME="a", GONE="b", PASSWORD="c"))
+    (tmp_path / "shop/current").symlink_to("revisions/1")
+    pending = revision("next", "south", [{"name": "mail"}, "reports"], "2", SAME="a", PASSWORD="it's\nexport LEAK=1\nLEAK=", NEW="")
+    release = [entry(tmp_path / "shop" / folder / "release", "link", target=str(tmp_path)) for folder in ("revisions/1", "next")]
+    write(release[:1])
+    params = {
+        "application": "shop",
+        "path": str(tmp_path),
+        "contents": ["*"],
+        pending_files.NAME: pending_files.pack(pending + release[1:]),
+    }
+    module = SimpleNamespace(params=params, run_command=lambda _: (0, "FragmentPath=\nDropInPaths=\n", ""))
+    systemd = Systemd(module, str(tmp_path), str(tmp_path))
 
-    secrets = {"key": "changed", "PASSWORD": "changed", "NEW": "added", "GONE": "removed"}
-    assert differences(old, new) == {"variables": {"REGION": "changed"}, "secrets": secrets}
+    reasons = SwitchReasons(HostRevisions(module, systemd), systemd)
+
+    assert reasons.differences == {
+        "variables": {"REGION": "changed", "CELERY_PLATFORM_QUEUES": "changed"},
+        "secrets": {"key": "changed", "PASSWORD": "changed", "NEW": "added", "GONE": "removed"},
+        "queues": {"reports": "added"},
+    }
+    shared = ["CELERY_PLATFORM_QUEUES", "GONE", "NEW", "PASSWORD", "REGION", "key", "platform.conf"]
+    restarts = {"beat.service": "restarted", "worker.service": "restarted"}
+    assert reasons.of(restarts) == {"beat.service": shared, "worker.service": [*shared, "its unit file"]}
+    assert reasons.of({"beat.service": "started", "more.service": "started"}) == {
+        "beat.service": ["it is stopped"],
+        "more.service": ["it is new"],
+    }

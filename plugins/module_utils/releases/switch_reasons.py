@@ -10,7 +10,7 @@ from ..host import restart_reasons
 from ..host.restart_reasons import compare
 from ..host.systemd_units import Systemd
 from . import timers
-from .deployed_revision import Revision
+from .deployed_revision import PREFIX, Revision
 from .host_revisions import HostRevisions
 from .revisions import RELEASE, TIMERS, contents_of, identity, units_of
 
@@ -45,6 +45,9 @@ class SwitchReasons:
             self._files = sorted(compare(self._digests(revisions.current), self._digests(revisions.next)))
             self.differences["variables"] = compare(old.variables(), new.variables())
             self.differences["secrets"] = compare(old.secrets(), new.secrets())
+            if self.differences["secrets"]:
+                # This variable only lists the names of the secrets.
+                self.differences["variables"].pop(f"{PREFIX}SECRET_VARIABLES", None)
             self.differences["queues"] = compare(_queues(old), _queues(new))
         except (OSError, ValueError):
             # A damaged revision must not keep a deploy from replacing it.
