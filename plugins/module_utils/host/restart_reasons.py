@@ -33,7 +33,7 @@ class UnitReasons:
             return [self._faults[unit]]
         if action in ("stopped", "removed"):
             return [UNWANTED]
-        if unit in self._new:
+        if unit in self._new and not self._since[unit]:
             return [NEW]
         if action == "started":
             return [STOPPED]
