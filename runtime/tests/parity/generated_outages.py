@@ -144,8 +144,8 @@ def backlog():
 
 def can_be_compared(case):
     """Return whether the manual promises an undisturbed result for a case of the first wave."""
-    if case["end"] in LIMIT_OPTIONS and case["report"]:
-        # A report waits for the backend, and so beyond the time limit.
+    if case["end"] in LIMIT_OPTIONS and (case["report"] or case["task"] == "tracked"):
+        # A report, or a STARTED that the task requests, waits for the backend, and so beyond the time limit.
         return False
     if case["end"] == "ignore":
         # STARTED is withdrawn only while the backend is available.
