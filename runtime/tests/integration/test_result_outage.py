@@ -11,8 +11,9 @@ from pathlib import Path
 
 import pytest
 
+from celery_platform._compat import extensions
 from celery_platform._core.constants import STORE_OUTCOME
-from celery_platform._results import conditional
+from celery_platform._results import conditional, storing
 from support.brokers import lasting_redis
 from support.shop import use_broker
 from support.sites import Site, cli, free_port, wait_for
@@ -332,19 +333,21 @@ def test_errback_gets_the_exception_and_the_request_after_an_outage(site: Site, 
 
 
 @pytest.mark.parametrize("port", ["redis"], indirect=True)
-def test_retry_does_not_replace_a_success_that_is_stored_after_its_check(site: Site, port: int, tmp_path: Path, monkeypatch) -> None:
+@pytest.mark.parametrize(("state", "value"), [("SUCCESS", "value"), ("FAILURE", KeyError())])
+def test_waiting_retry_does_not_replace_a_state_that_is_stored_after_its_check(site, port, tmp_path, monkeypatch, state, value) -> None:
     monkeypatch.setattr(conditional, "_in_worker", True)
     app = site.producer()
-    backend = conditional.ConditionalBackend(app=app, url=f"redis://127.0.0.1:{port}/1")
-    decode = backend.decode_result
+    backend = extensions.subclass(conditional.ConditionalBackend, [storing._StoringBackend])(app=app, url=f"redis://127.0.0.1:{port}/1")
+    decide = storing.decisions.storing
 
-    def decode_while_the_next_run_succeeds(stored):
-        app.backend.mark_as_done("task", "value")
-        return decode(stored)
+    def decide_while_the_next_run_ends(*arguments):
+        if app.backend.get_state("task") == "STARTED":
+            app.backend.store_result("task", value, state)
+        return decide(*arguments)
 
+    monkeypatch.setattr(storing.decisions, "storing", decide_while_the_next_run_ends)
     with lasting_redis(port, tmp_path):
         app.backend.mark_as_started("task")
-        backend.decode_result = decode_while_the_next_run_succeeds
-        backend.mark_as_retry("task", KeyError())
+        backend._store_or_postpone(storing.Outcome("RETRY", "task", KeyError("x" * 20_000), None, {}, is_late=True))
 
-        assert app.backend.get_state("task") == "SUCCESS"
+        assert app.backend.get_state("task") == state

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import threading
+from collections.abc import Callable
 from contextlib import nullcontext
 from functools import cached_property
 from types import FunctionType
@@ -90,6 +91,21 @@ class ConditionalBackend(RedisBackend):
         self._written = key, value
         return True
 
+    def store_retry_if(self, may_replace: Callable[[Any], bool], task_id: str, error: Any, traceback: Any, request: Any) -> bool:
+        """Store RETRY unless `may_replace` refuses the state that it would replace. Return False if the script cannot be used."""
+        if not self._uses_script():
+            return False
+        key = self.get_key_for_task(task_id)
+        with bound_to(RESULT, task_id) if isinstance(self, BindingBackend) else nullcontext():
+            value = self._encode_state(task_id, self.encode_result(error, states.RETRY), states.RETRY, traceback, request)
+            stored = self._run(key, value, self.expires or 0, b"")
+            if stored is False:
+                # The connection may have been from before a restart.
+                stored = self._run(key, value, self.expires or 0, b"")
+            while stored and may_replace(self.decode_result(stored)):
+                stored = self._run(key, value, self.expires or 0, stored)
+        return stored is not False
+
     def _store_result(self, task_id: str, result: Any, state: str, traceback: Any = None, request: Any = None, **options: Any) -> Any:
         if not self._uses_script():
             return super()._store_result(task_id, result, state, traceback, request=request, **options)
@@ -102,21 +118,15 @@ class ConditionalBackend(RedisBackend):
         expires = (getattr(self, "failure_expires", self.expires) if state == states.FAILURE else self.expires) or 0
         is_small = len(value) <= MAX_SIZE
         stored = self._run(key, value, expires, self._written[1] if self._written[0] == key else b"") if is_small else False
-        if stored is False and is_small and self._can_script:
-            # The connection may have been from before a restart, after which waiting outcomes are stored side by side.
-            stored = self._run(key, value, expires, b"")
-        # Each attempt replaces only the value that was checked, because another run may store its success in between.
-        while stored:
-            if self.decode_result(stored)["status"] == states.SUCCESS:
-                return result
-            stored = self._run(key, value, expires, stored)
         if stored is not None:
-            if self._get_task_meta_for(task_id)["status"] == states.SUCCESS:
+            current = (self.decode_result(stored) if stored else self._get_task_meta_for(task_id))["status"]
+            if current == states.SUCCESS:
                 return result
-            try:
-                self._set_with_state(key, value, state)
-            except BackendStoreError as error:
-                raise BackendStoreError(str(error), state=state, task_id=task_id) from error
+            if not stored or self._run(key, value, expires) is False:
+                try:
+                    self._set_with_state(key, value, state)
+                except BackendStoreError as error:
+                    raise BackendStoreError(str(error), state=state, task_id=task_id) from error
         if is_small and state != states.SUCCESS:
             self._written = key, value
         return result

@@ -35,6 +35,7 @@ from celery_platform._core.constants import STORE_OUTCOME
 from celery_platform._core.context import assigned
 from celery_platform._core.internal_tasks import InternalTask
 from celery_platform._results import decisions, ordering, postponed
+from celery_platform._results.conditional import ConditionalBackend
 from celery_platform._results.database_chords import with_locked_state
 from celery_platform._results.decisions import Storing
 from celery_platform._results.postponed import Outcome
@@ -218,9 +219,8 @@ class _StoringBackend(extensions.Wrapper):
         may_pause = not self._waits_for_errbacks(outcome)
         try:
             with attempt(self, may_pause) if outcome.needs_backend else nullcontext(), assigned(_current, outcome):
-                if outcome.is_late and outcome.state == states.RETRY and hasattr(self, "TaskModel"):
-                    # Another process may be storing the outcome of the next run, which has waited too.
-                    with_locked_state(self.TaskModel, outcome.task_id, partial(self._store_in_order, outcome))
+                if outcome.is_late and outcome.state == states.RETRY:
+                    self._store_late_retry(outcome)
                 else:
                     self._store_in_order(outcome)
         except Exception as error:
@@ -229,13 +229,31 @@ class _StoringBackend(extensions.Wrapper):
             return error
         return None
 
+    def _store_late_retry(self, outcome: Outcome) -> None:
+        """Decide and write in one step, because another process may be storing the outcome of the next run, which has waited too."""
+
+        def may_replace(stored: dict[str, Any]) -> bool:
+            return stored["status"] != states.SUCCESS and self._decide(outcome, stored) is Storing.STORE
+
+        if hasattr(self, "TaskModel"):
+            # A lost connection cannot be reopened inside the transaction.
+            with no_retries():
+                with_locked_state(self.TaskModel, outcome.task_id, partial(self._store_in_order, outcome))
+            return
+        retry = outcome.task_id, outcome.value, outcome.options.get("traceback"), outcome.request
+        if not (isinstance(self, ConditionalBackend) and self.store_retry_if(may_replace, *retry)):
+            self._store_in_order(outcome)
+
+    def _decide(self, outcome: Outcome, stored: dict[str, Any]) -> Storing:
+        if not stored or stored["status"] == states.PENDING:
+            return Storing.STORE
+        waited_from = outcome.due if outcome.is_late else None
+        is_own = stored["status"] in ordering.reported_states(outcome.request)
+        return decisions.storing(outcome.state, stored["status"], ordering.stored_at(self, stored), outcome.since, waited_from, is_own)
+
     def _store_in_order(self, outcome: Outcome) -> None:
-        stored, decision = self._competing_state(outcome), Storing.STORE
-        if stored:
-            waited_from = outcome.due if outcome.is_late else None
-            is_own = stored["status"] in ordering.reported_states(outcome.request)
-            stored_at = ordering.stored_at(self, stored)
-            decision = decisions.storing(outcome.state, stored["status"], stored_at, outcome.since, waited_from, is_own)
+        stored = self._competing_state(outcome)
+        decision = self._decide(outcome, stored)
         if decision is Storing.STORE:
             self._mark_outcome(outcome, outcome.options)
         elif outcome.state == states.RETRY:
@@ -255,13 +273,12 @@ class _StoringBackend(extensions.Wrapper):
         if not (self.persistent and outcome.options.get("store_result", True)):
             return {}
         try:
-            stored = dict(self.get_task_meta(outcome.task_id, cache=False))
+            return dict(self.get_task_meta(outcome.task_id, cache=False))
         except Exception as error:
             if is_outage(self, error):
                 raise
             # Results are disabled, or the stored state is unreadable.
             return {}
-        return {} if stored["status"] == states.PENDING else stored
 
     def _call_task_errbacks(self, request: Any, *args: Any, **options: Any) -> None:
         """Call each errback once, however often its outcome is attempted. Only an error in sending an errback is raised."""
