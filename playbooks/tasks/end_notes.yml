@@ -23,9 +23,12 @@
     - name: Show the plan or the summary at the end of the run
       celery_platform.stack._outcome:
         end: "{{ celery_broker | default('') }}"
-        new: "{{ __lacks | combine({'units': __site_new_units.done | default({}), 'commands': __commands}) if ansible_check_mode else {} }}"
+        new: "{{ __lacks | combine(__skipped) if ansible_check_mode else {} }}"
+        commands: "{{ 'celery_app_deploy_commands' if __is_new and inventory_hostname == __celery_app.first_host else '' }}"
       vars:
-        __commands: "{{ celery_app_deploy_commands if __is_new and inventory_hostname == __celery_app.first_host else [] }}"
+        __skipped:
+          units: "{{ __site_new_units.done | default({}) }}"
+          build_commands: "{{ celery_app_build_commands | length if __is_new else 0 }}"
       register: __site_notes
 
 - name: Check the deployment's health for the summary

@@ -6,7 +6,7 @@ import os
 from typing import Any
 
 from ansible.plugins.action import ActionBase
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import outcome, recording, run_notes
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import outcome, recording, run_notes, shown_commands
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run.effects import Effect
 
 #: Set by `celery-stack deploy`, which shows the whole status after the playbook.
@@ -24,9 +24,15 @@ class ActionModule(ActionBase):
         result["changed"] = False
         if not recording.counts(self._task):
             return result
-        host, options = (task_vars or {})["inventory_hostname"], self._task.args
-        recording.note_effects(host, [Effect("run", str(command)) for command in options.get("commands", [])])
-        outcome.note_new_host(host, options.get("new", {}))
+        variables, options = task_vars or {}, self._task.args
+        host = variables["inventory_hostname"]
+        commands = []
+        if name := options.get("commands"):
+            commands = shown_commands.of_variable(name, variables[name], len(self._templar.resolve_variable_expression(name)))
+        if "new" in options:
+            outcome.note_new_host(host, options["new"] | {"commands": commands})
+        else:
+            recording.note_effects(host, [Effect("run", command) for command in commands])
         for kind in (run_notes.BATCH, run_notes.HEALTH, run_notes.END):
             if kind in options:
                 run_notes.add(host, kind, options[kind])

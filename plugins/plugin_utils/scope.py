@@ -75,6 +75,12 @@ def runs_only_own_plays() -> bool:
     return bool(parts) and all(isinstance(part, Path) and is_own_file(part) for part in parts)
 
 
+def runs_only_operations() -> bool:
+    """Return whether the playbooks on the command line are operations, or do nothing but import those."""
+    parts = [part for playbook in requested_playbooks() for part in contents(playbook)]
+    return all(isinstance(part, Path) and part.is_relative_to(PLAYBOOKS / "operations") for part in parts)
+
+
 def names_own_tag() -> bool:
     """Return whether --tags names a role of the collection, a part of one, or `always`."""
     own = re.compile(rf"(always|tagged|{'|'.join(role.name for role in ROLES.iterdir() if role.name not in ('common', 'site'))})(_|$)")

@@ -15,13 +15,13 @@ from ..vars import ansible_version  # noqa: F401
 # isort: split
 from . import ansible_internals, ansible_patches
 from .paths import COLLECTION
-from .run import run_lock
-from .scope import only_parses, requested_playbooks
+from .run import run_lock, run_notes
+from .scope import only_parses, requested_playbooks, runs_only_operations
 
 
 @functools.cache
 def prepare() -> None:
-    """Apply the patches and lock the inventory.
+    """Apply the patches, lock the inventory, and start the notes for the plan or the summary.
 
     Raises:
         SystemExit: if another run holds the lock.
@@ -42,3 +42,6 @@ def prepare() -> None:
         # Otherwise the garbage collector of each worker would visit, and so copy, the memory that it shares with this process.
         os.register_at_fork(after_in_child=gc.freeze)
         run_lock.acquire()
+        # An operation has a report of its own, even if it imports site.yml.
+        if not runs_only_operations():
+            run_notes.begin()

@@ -68,6 +68,7 @@ DISTURBANCES = [
     "systemctl stop celery-orders-worker@default",
     "systemctl stop redis-server-disk-guard",
     "systemctl stop host-checks.timer",
+    "systemctl disable celery-orders-beat",
     "echo '# Edited.' >> /etc/celery/orders/next/celery.env",
     "echo '# Edited.' >> /etc/redis/celery-platform.conf",
     f"if [ -e {DROP_IN} ]; then rm {DROP_IN}; else printf '[Service]\\nNice=1\\n' > {DROP_IN}; fi",

@@ -10,8 +10,18 @@ from types import SimpleNamespace
 
 import pytest
 from ansible import constants
+from ansible.parsing.dataloader import DataLoader
+from ansible.parsing.vault import VaultLib, VaultSecret
 from ansible_collections.celery_platform.stack.plugins.module_utils.host import pending_files
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import effects, outcome, outcome_text, recording, run_notes
+from ansible_collections.celery_platform.stack.plugins.module_utils.redis import spelling
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import (
+    effects,
+    outcome,
+    outcome_text,
+    recording,
+    run_notes,
+    shown_commands,
+)
 
 from support import REPOSITORY
 
@@ -101,16 +111,17 @@ def test_summary_has_the_commit_the_busy_workers_and_the_health():
 @pytest.fixture
 def kept_notes(tmp_path, monkeypatch):
     monkeypatch.setattr(constants, "DEFAULT_LOCAL_TMP", str(tmp_path))
+    monkeypatch.setattr(run_notes, "_files", [])
     run_notes.begin()
-    yield
-    run_notes.end()
+    with run_notes._files[0]:
+        yield
 
 
 @pytest.mark.parametrize("lacking", [{"packages": ["nginx"]}, {"certificate": True}, {"monitors": True}])
 def test_plan_does_not_promise_a_quiet_run_where_tasks_were_skipped(kept_notes, lacking):
     outcome.note_new_host("app", lacking)
 
-    plan = text_of([*run_notes.end(), *notes("app")])
+    plan = text_of([*run_notes.take(), *notes("app")])
 
     assert ("No " in plan, "A dry run cannot know:" in plan) == (False, True)
 
@@ -119,7 +130,7 @@ def test_plan_of_a_new_host_has_its_release_its_commands_and_its_services(kept_n
     application = {"name": "shop", "release": "b", "commit": "222"}
     outcome.note_new_host("app", {"application": application, "commands": ["migrate"], "units": {"worker": "started", "nginx": "enabled"}})
 
-    assert text_of([*run_notes.end(), *notes("app")]).splitlines()[3:9] == [
+    assert text_of([*run_notes.take(), *notes("app")]).splitlines()[3:9] == [
         "  shop would run commit 222 (release b).",
         "  add    the application shop",
         "  build  the release b",
@@ -232,9 +243,7 @@ def test_no_other_option_has_the_name_of_the_pending_files():
 
 
 @pytest.mark.filterwarnings("ignore:This process:DeprecationWarning")
-def test_workers_share_their_notes_without_a_file_name(tmp_path, monkeypatch):
-    monkeypatch.setattr(constants, "DEFAULT_LOCAL_TMP", str(tmp_path))
-    run_notes.begin()
+def test_workers_share_their_notes_without_a_file_name(tmp_path, kept_notes):
     hosts, values = ["a", "ab", 'a", "pending'], [str(number) * 20_000 for number in range(10)]
     workers = [multiprocessing.get_context("fork").Process(target=run_notes.add, args=(host, run_notes.PENDING, *values)) for host in hosts]
     for worker in workers:
@@ -245,4 +254,40 @@ def test_workers_share_their_notes_without_a_file_name(tmp_path, monkeypatch):
 
     assert [run_notes.read(host, run_notes.PENDING) == values for host in hosts] == [True] * 3
     assert os.listdir(tmp_path) == []
-    assert (run_notes.end(), run_notes.are_kept()) == ([("a", run_notes.END, True)], False)
+    assert (run_notes.take(), run_notes.take()) == ([("a", run_notes.END, True)], [])
+    # The next playbook of the same command.
+    run_notes.add("b", run_notes.END, True)
+    assert run_notes.take() == [("b", run_notes.END, True)]
+
+
+@pytest.mark.parametrize(
+    ("written", "is_encrypted", "shown"),
+    [
+        ("[migrate, 'login {{ password }}']", False, ["migrate", "login {{ password }}"]),
+        ("[migrate, !vault '$ANSIBLE_VAULT;1.1;AES256']", False, ["migrate", "command 2 of commands"]),
+        ("'{{ others }}'", False, ["command 1 of commands", "command 2 of commands"]),
+        ("[migrate, login Password91]", True, ["command 1 of commands", "command 2 of commands"]),
+    ],
+)
+def test_command_is_shown_only_as_written_in_an_unencrypted_file(tmp_path, written, is_encrypted, shown):
+    secrets, content = [("default", VaultSecret(b"password"))], f"commands: {written}".encode()
+    (file := tmp_path / "all.yml").write_bytes(VaultLib(secrets).encrypt(content) if is_encrypted else content)
+    loader = DataLoader()
+    loader.set_vault_secrets(secrets)
+
+    assert shown_commands.of_variable("commands", loader.load_from_file(str(file))["commands"], 2) == shown
+
+
+@pytest.mark.parametrize(
+    ("name", "wanted", "printed", "is_same"),
+    [
+        ("notify-keyspace-events", "KEA", "AKE", True),
+        ("notify-keyspace-events", "Ex", "AKE", False),
+        ("client-output-buffer-limit", "replica 1mb 1kb 60", "normal 0 0 0 slave 1048576 1024 60 pubsub 1 1 60", True),
+        ("client-output-buffer-limit", "pubsub 1 1 6", "normal 0 0 0 slave 1 1 6 pubsub 1 1 60", False),
+        ("lazyfree-lazy-eviction", "YES", "yes", True),
+        ("maxmemory", "1mb", "1000000", False),
+    ],
+)
+def test_another_spelling_of_a_redis_setting_is_no_change(name, wanted, printed, is_same):
+    assert spelling.is_same(name, wanted, printed) == is_same

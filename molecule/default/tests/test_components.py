@@ -27,4 +27,4 @@ def test_deploy_commands_run_when_celery_follows_prepare(node):
     run = node.run_playbook("playbooks/celery.yml", "-e", commands, playbook="playbooks/prepare.yml")
 
     assert run.returncode == 0, run.stdout[-3000:] + run.stderr
-    assert "changed: [quickstart] => (item=python -c pass)" in run.stdout
+    assert "changed: [quickstart] => (item=command 1)" in run.stdout

@@ -1,5 +1,8 @@
 """The plan of a dry run is true on one host. support/plans.py generates the changes."""
 
+import json
+import re
+
 import pytest
 
 from support import plans
@@ -15,3 +18,13 @@ IN_CI = 1
 @pytest.mark.parametrize("case", [*CASES[:IN_CI], *(pytest.param(case, marks=pytest.mark.slow) for case in CASES[IN_CI:]), BACK])
 def test_plan_and_summary_name_what_the_deploy_does(node, case, tmp_path):
     plans.assert_plan_is_true({node.variables["inventory_hostname"]: node}, case, tmp_path)
+
+
+def test_role_in_an_own_play_reports_its_restart_and_no_secret(node, tmp_path):
+    (play := tmp_path / "own.yml").write_text("- {hosts: celery_worker, become: true, roles: [celery_platform.stack.celery_worker]}")
+    variables = {"celery_app_environment": {"REGION": "south"}, "celery_app_deploy_commands": ["true {{ 'Pass' ~ 'word91' }}"]}
+
+    run = node.run_playbook("--check", "--extra-vars", json.dumps(variables), playbook=str(play))
+
+    assert re.search(r"Start the services with the new revision.*\nchanged: ", run.stdout), run.stdout[-3000:] + run.stderr
+    assert ("(item=command 1)" in run.stdout, "Password91" in run.stdout) == (True, False)

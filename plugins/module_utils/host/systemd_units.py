@@ -237,13 +237,15 @@ class Systemd:
 
     def marked_files(self, unit: str, state: dict[str, str]) -> list[str]:
         """Return a unit's file and the drop-ins that its mark covers. A dry run looks for those that a reload of systemd would find."""
-        drop_ins = state["DropInPaths"].split()
+        fragment, drop_ins = state["FragmentPath"], state["DropInPaths"].split()
         if self.files is not DISK:
+            if not fragment and self.files.is_pending(f"{self._units}/{unit}"):
+                fragment = f"{self._units}/{unit}"
             folder = f"{self._units}/{unit}.d"
             found = [*drop_ins, *(f"{folder}/{name}" for name in self.files.names(folder) if name.endswith(".conf"))]
             by_name = {os.path.basename(path): path for path in found if self.files.exists(path)}
             drop_ins = [by_name[name] for name in sorted(by_name)]
-        return [path for path in (state["FragmentPath"], *drop_ins) if path and os.path.basename(path) not in (DROP_IN, SWITCH_DROP_IN)]
+        return [path for path in (fragment, *drop_ins) if path and os.path.basename(path) not in (DROP_IN, SWITCH_DROP_IN)]
 
     def _mark(self, unit: str, state: dict[str, str], fingerprint: str, reloaded: str) -> str:
         own = self.marked_files(unit, state)

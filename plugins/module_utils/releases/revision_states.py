@@ -126,13 +126,14 @@ def _activate(module: AnsibleModule, systemd: Systemd) -> Result:
     reasons = SwitchReasons(revisions, systemd)
     result["differences"] = reasons.differences
     switch = RevisionSwitch(module, systemd, revisions)
+    enabled = switch.disabled()
     if module.check_mode:
-        done = switch.planned()
+        done = enabled | switch.planned()
         return result | {"changed": switches or bool(done), "done": done, "because": reasons.of(done)}
     upgrades.before_switch(module, systemd)
     activation = Activation(module, systemd, revisions, switch)
     with _failure_note(module):
-        done = activation.activate()
+        done = enabled | activation.activate()
     return result | {"changed": switches or bool(done or systemd.removed), "done": done, "because": reasons.of(done)} | activation.outlook()
 
 

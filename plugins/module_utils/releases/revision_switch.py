@@ -38,9 +38,18 @@ class RevisionSwitch:
         removed_timers = dict.fromkeys(timers.unwanted(revisions.application, revisions.current, files), "removed")
         return services | removed_timers | timers.stopped(self._systemd, revisions.current, files)
 
+    def disabled(self) -> dict[str, str]:
+        """Return the action for each service that `systemctl disable` has unlinked, and that `to` links again."""
+        revisions = self._revisions
+        wanted = units_of(revisions.next, revisions.files)
+        kept = [unit for unit, name in revisions.running_units().items() if unit in wanted and not name.endswith(".container")]
+        return {unit: "enabled" for unit in kept if not os.path.exists(f"{UNITS}/multi-user.target.wants/{unit}")}
+
     def _pending_switch(self) -> Iterator[Entry]:
         """Yield the changes of files by which a switch affects the marks of running services."""
         revisions = self._revisions
+        for unit in self.disabled():
+            yield {"path": f"{UNITS}/{unit}", "state": "link", "target": f"{revisions.current}/units/{revisions.running_units()[unit]}"}
         if not revisions.new_revision():
             return
         yield {"path": revisions.current, "state": "link", "target": revisions.next}

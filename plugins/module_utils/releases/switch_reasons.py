@@ -62,6 +62,8 @@ class SwitchReasons:
         return {unit: self._of_unit(unit, action) for unit, action in done.items()}
 
     def _of_unit(self, unit: str, action: str) -> list[str]:
+        if action == "enabled":
+            return []
         if action == "removed":
             return [restart_reasons.UNWANTED]
         if action == "started":
@@ -71,7 +73,12 @@ class SwitchReasons:
         reasons += [path for path in self._files if path.partition("/")[0] not in NAMED_OTHERWISE]
         if any(os.path.splitext(path)[0] == f"units/{os.path.splitext(unit)[0]}" for path in self._files):
             reasons.append("its unit file")
-        return [*reasons, *self._drop_ins(unit)] or ["it is outdated or hangs"]
+        return [*reasons, *self._drop_ins(unit)] or self._edited(unit) or ["it is outdated or hangs"]
+
+    def _edited(self, unit: str) -> list[str]:
+        """Return the environment files of the running revision that someone has edited since the unit started."""
+        paths = [f"{self._revisions.current}/{name}" for name in ("celery.env", "secret.env")]
+        return [path for path in restart_reasons.changed_files(self._systemd, unit, paths, self._since.get(unit, 0)) if path in paths]
 
     def _drop_ins(self, unit: str) -> list[str]:
         """Return the changed files of a unit that belong to no revision, such as a team's own drop-in."""

@@ -113,10 +113,14 @@ def _build(call: Call) -> Iterator[Effect]:
         yield Effect("build", "the monitors' environment" if is_monitor else f"the release {os.path.basename(call.result['path'])}")
 
 
+def of_build_commands(count: int, application: str) -> Effect:
+    """Return the effect of a release's build commands. It lacks their text, which no other output shows either."""
+    return Effect("run", f"{count} build command{'s' if count > 1 else ''} of {application}")
+
+
 def _build_commands(call: Call) -> Iterator[Effect]:
-    # Not their text, which no other output shows either.
     if count := call.result.get("commands"):
-        yield Effect("run", f"{count} build command{'s' if count > 1 else ''} of {call.arguments['application']}")
+        yield of_build_commands(count, call.arguments["application"])
 
 
 def _acl(call: Call) -> Iterator[Effect]:

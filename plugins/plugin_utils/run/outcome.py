@@ -8,7 +8,7 @@ from typing import Any
 
 from ...module_utils.host.restart_reasons import NEW
 from . import run_notes
-from .effects import IMPACTS, Effect, without_repeats
+from .effects import IMPACTS, Effect, of_build_commands, without_repeats
 
 UNBUILT = "Whether the new release of {} builds."
 UNTRIED = "Whether the new revision of {} loads, reads all waiting tasks and passes its test. If not, the deploy stops or rolls back."
@@ -107,7 +107,9 @@ def note_new_host(host: str, new: Mapping[str, Any]) -> None:
     if application := new.get("application"):
         run_notes.add(host, run_notes.APPLICATION, {**application, "is_new_revision": True, "is_switched": True})
         effects += [Effect("add", f"the application {application['name']}"), Effect("build", f"the release {application['release']}")]
-        effects += [Effect("run", str(command)) for command in new.get("commands", ())]
+        if count := new.get("build_commands"):
+            effects.append(of_build_commands(count, application["name"]))
+        effects += [Effect("run", command) for command in new.get("commands", ())]
     effects += [Effect("start", unit, (NEW,)) for unit, done in new.get("units", {}).items() if done == "started"]
     run_notes.add(host, run_notes.EFFECT, *map(asdict, effects))
     run_notes.add(host, run_notes.GAP, *gaps)
@@ -143,4 +145,4 @@ def of_notes(notes: list[run_notes.Note], is_dry: bool, missed: Collection[str],
 def take(stats: Any, is_dry: bool) -> Outcome | None:
     """Return the outcome of the playbook that has just ended, to the first callback that asks."""
     missed = {host for counts in (stats.failures, stats.dark) for host, count in counts.items() if count}
-    return of_notes(run_notes.end(), is_dry, missed, {host for host, count in stats.changed.items() if count})
+    return of_notes(run_notes.take(), is_dry, missed, {host for host, count in stats.changed.items() if count})

@@ -80,9 +80,9 @@ def read(host: str, kind: str) -> list[Any]:
     return [json.loads(line)[2] for line in _lines() if line.startswith(prefix)]
 
 
-def end() -> list[Note]:
-    """Stop keeping notes, and return them without the pending files."""
+def take() -> list[Note]:
+    """Remove all notes, and return them without the pending files. The next playbook of the run starts without any."""
     notes = [(host, kind, value) for host, kind, value in map(json.loads, _lines()) if kind != PENDING]
-    while _files:
-        _files.pop().close()
+    for file in _files:
+        file.truncate(0)
     return notes

@@ -10,6 +10,9 @@
     CELERY_REVISION: "{{ __celery_app_commands.revision }}"
   loop: "{{ __celery_app_commands.list }}"
   loop_control:
+    # A rendered command can hold a secret.
+    label: command {{ ansible_loop.index }}
+    extended: true
     break_when: __celery_app_commands_run is failed
   changed_when: true
   register: __celery_app_commands_run
@@ -24,4 +27,4 @@
 
 - name: Show the commands at the end of the run
   celery_platform.stack._outcome:
-    commands: "{{ __celery_app_commands.list }}"
+    commands: celery_app_{{ __celery_app_commands.kind }}_commands

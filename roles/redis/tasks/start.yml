@@ -25,6 +25,7 @@
     server: "{{ __redis.server }}"
     settings: ["{{ __redis.config }}", "{{ __redis.secrets }}"]
     acl: "{{ __redis.acl }}"
+    users: "{{ __redis_prepared.users | default({}) }}"
     unit_files: ["{{ __redis.drop_in_file }}"]
     fault: "{{ __redis.fault }}"
   register: __redis_live

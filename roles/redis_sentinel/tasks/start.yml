@@ -27,6 +27,7 @@
     server: "{{ __redis_sentinel.server }}"
     settings: ["{{ __redis_sentinel.config }}", "{{ __redis_sentinel.secrets }}"]
     acl: "{{ __redis_sentinel.acl }}"
+    users: "{{ __redis_sentinel_prepared.users | default({}) }}"
     unit_files: ["{{ __redis_sentinel.drop_in_file }}"]
     fault: "{{ __redis_sentinel_prepared.fault | default('') }}"
     sentinel:

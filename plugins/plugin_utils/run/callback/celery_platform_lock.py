@@ -9,17 +9,8 @@ from typing import Any
 
 from ansible import constants, context
 from ansible.plugins.callback import CallbackBase
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import PLAYBOOKS
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import (
-    effects,
-    outcome,
-    outcome_text,
-    recording,
-    run_notes,
-    run_state,
-)
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.run.run_lock import UNLOCKED
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.scope import contents, is_own_file, requested_playbooks
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import effects, outcome, outcome_text, recording, run_state
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.scope import is_own_file
 
 #: ansible-playbook's exit status for failed hosts.
 FAILED = 2
@@ -49,8 +40,6 @@ class CallbackModule(CallbackBase):
         self._failure_note = ""
         run_state.write(run_state.WATCHED)
         run_state.write(run_state.OUTCOME)
-        if not _runs_operation():
-            run_notes.begin()
 
     def v2_playbook_on_play_start(self, play: Any) -> None:
         """Note whether the play can change a host."""
@@ -120,12 +109,6 @@ class CallbackModule(CallbackBase):
         is_readable = constants.DEFAULT_STDOUT_CALLBACK.rpartition(".")[2] in READABLE
         sys.stdout.flush()
         self._display.display(f"\n{outcome_text.text(found)}", stderr=not is_readable, caplevel=OUTPUT)
-
-
-def _runs_operation() -> bool:
-    """Return whether the run includes an operation that takes the lock. Those that import site.yml have reports of their own."""
-    parts = [part for playbook in requested_playbooks() for part in contents(playbook) if isinstance(part, Path)]
-    return any(part.is_relative_to(PLAYBOOKS / "operations") and part not in UNLOCKED for part in parts)
 
 
 def _is_own_task(task: Any) -> bool:

@@ -1,0 +1,22 @@
+"""Compare a setting with the value that Redis prints for it, which can be another spelling."""
+
+from __future__ import annotations
+
+from .client import plain
+
+#: The flags of `notify-keyspace-events` for which `A` stands.
+ALL_EVENTS = "g$lshzxetd"
+#: A class of clients, and its three limits.
+WORDS_PER_CLASS = 4
+
+
+def is_same(name: str, wanted: str, printed: str) -> bool:
+    """Return whether setting `wanted` would leave the answer of CONFIG GET at `printed`."""
+    if name == "notify-keyspace-events":
+        return set(wanted.replace("A", ALL_EVENTS)) == set(printed.replace("A", ALL_EVENTS))
+    words = [plain(word) for word in wanted.split()]
+    if name == "client-output-buffer-limit":
+        # Redis prints all classes, and calls replicas slaves.
+        classes = [" ".join(words[start : start + WORDS_PER_CLASS]) for start in range(0, len(words), WORDS_PER_CLASS)]
+        return all(f"{limits.replace('replica', 'slave')} " in f"{printed} " for limits in classes)
+    return " ".join(words) == printed or (printed in ("yes", "no") and wanted.lower() == printed)
