@@ -351,3 +351,17 @@ def test_waiting_retry_does_not_replace_a_state_that_is_stored_after_its_check(s
         backend._store_or_postpone(storing.Outcome("RETRY", "task", KeyError("x" * 20_000), None, {}, is_late=True))
 
         assert app.backend.get_state("task") == state
+
+
+def test_waiting_retry_is_stored_through_the_backends_own_method(site, port, tmp_path, monkeypatch) -> None:
+    class Redacting(conditional.ConditionalBackend):
+        def mark_as_retry(self, task_id, error, **options):
+            return super().mark_as_retry(task_id, KeyError("redacted"), **options)
+
+    monkeypatch.setattr(conditional, "_in_worker", True)
+    app = site.producer()
+    backend = extensions.subclass(Redacting, [storing._StoringBackend])(app=app, url=f"redis://127.0.0.1:{port}/1")
+    with lasting_redis(port, tmp_path):
+        backend._store_or_postpone(storing.Outcome("RETRY", "task", KeyError("secret"), None, {}, is_late=True))
+
+        assert repr(app.backend.get_result("task")) == "KeyError('redacted')"

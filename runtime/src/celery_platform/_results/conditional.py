@@ -10,6 +10,7 @@ import os
 import threading
 from collections.abc import Callable
 from contextlib import nullcontext
+from contextvars import ContextVar
 from functools import cached_property
 from types import FunctionType
 from typing import Any
@@ -35,6 +36,8 @@ BYPASSED = frozenset(
     {"store_result", "_store_result", "encode_result", "_get_task_meta_for", "get", "set", "_set", "_set_with_state", "ensure"}
     | {"_create_client", "_get_client"}
 )
+#: While a RETRY that has waited is being stored: whether it may replace a stored state.
+replaceable: ContextVar[Callable[[Any], bool] | None] = ContextVar("replaceable", default=None)
 _in_worker = False
 
 
@@ -91,21 +94,6 @@ class ConditionalBackend(RedisBackend):
         self._written = key, value
         return True
 
-    def store_retry_if(self, may_replace: Callable[[Any], bool], task_id: str, error: Any, traceback: Any, request: Any) -> bool:
-        """Store RETRY unless `may_replace` refuses the state that it would replace. Return False if the script cannot be used."""
-        if not self._uses_script():
-            return False
-        key = self.get_key_for_task(task_id)
-        with bound_to(RESULT, task_id) if isinstance(self, BindingBackend) else nullcontext():
-            value = self._encode_state(task_id, self.encode_result(error, states.RETRY), states.RETRY, traceback, request)
-            stored = self._run(key, value, self.expires or 0, b"")
-            if stored is False:
-                # The connection may have been from before a restart.
-                stored = self._run(key, value, self.expires or 0, b"")
-            while stored and may_replace(self.decode_result(stored)):
-                stored = self._run(key, value, self.expires or 0, stored)
-        return stored is not False
-
     def _store_result(self, task_id: str, result: Any, state: str, traceback: Any = None, request: Any = None, **options: Any) -> Any:
         if not self._uses_script():
             return super()._store_result(task_id, result, state, traceback, request=request, **options)
@@ -116,6 +104,8 @@ class ConditionalBackend(RedisBackend):
             return super()._store_result(task_id, result, state, traceback, request=request, **options)
         # Celery 5.7 added `failure_expires`.
         expires = (getattr(self, "failure_expires", self.expires) if state == states.FAILURE else self.expires) or 0
+        if (may_replace := replaceable.get()) and self._store_if(may_replace, key, value, expires):
+            return result
         is_small = len(value) <= MAX_SIZE
         stored = self._run(key, value, expires, self._written[1] if self._written[0] == key else b"") if is_small else False
         if stored is not None:
@@ -130,6 +120,16 @@ class ConditionalBackend(RedisBackend):
         if is_small and state != states.SUCCESS:
             self._written = key, value
         return result
+
+    def _store_if(self, may_replace: Callable[[Any], bool], key: bytes, value: Any, expires: int) -> bool:
+        """Store a value unless `may_replace` refuses the state that it would replace. Return False if the script has failed."""
+        stored = self._run(key, value, expires, b"")
+        if stored is False:
+            # The connection may have been from before a restart.
+            stored = self._run(key, value, expires, b"")
+        while stored and may_replace(self.decode_result(stored)):
+            stored = self._run(key, value, expires, stored)
+        return stored is not False
 
     def _encode_state(self, task_id: str, result: Any, state: str, traceback: Any, request: Any) -> Any:
         meta = self._get_result_meta(result=result, state=state, traceback=traceback, request=request)

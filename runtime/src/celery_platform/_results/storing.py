@@ -34,8 +34,7 @@ from celery_platform._core import patching
 from celery_platform._core.constants import STORE_OUTCOME
 from celery_platform._core.context import assigned
 from celery_platform._core.internal_tasks import InternalTask
-from celery_platform._results import decisions, ordering, postponed
-from celery_platform._results.conditional import ConditionalBackend
+from celery_platform._results import conditional, decisions, ordering, postponed
 from celery_platform._results.database_chords import with_locked_state
 from celery_platform._results.decisions import Storing
 from celery_platform._results.postponed import Outcome
@@ -236,13 +235,16 @@ class _StoringBackend(extensions.Wrapper):
             return stored["status"] != states.SUCCESS and self._decide(outcome, stored) is Storing.STORE
 
         if hasattr(self, "TaskModel"):
-            # A lost connection cannot be reopened inside the transaction.
-            with no_retries():
-                with_locked_state(self.TaskModel, outcome.task_id, partial(self._store_in_order, outcome))
-            return
-        retry = outcome.task_id, outcome.value, outcome.options.get("traceback"), outcome.request
-        if not (isinstance(self, ConditionalBackend) and self.store_retry_if(may_replace, *retry)):
-            self._store_in_order(outcome)
+            try:
+                # A lost connection cannot be reopened inside the transaction.
+                with no_retries():
+                    return with_locked_state(self.TaskModel, outcome.task_id, partial(self._store_in_order, outcome))
+            # A refused value has aborted the transaction, so the state without its details needs a write outside it.
+            except Exception as error:
+                if is_outage(self, error):
+                    raise
+        with assigned(conditional.replaceable, may_replace):
+            return self._store_in_order(outcome)
 
     def _decide(self, outcome: Outcome, stored: dict[str, Any]) -> Storing:
         if not stored or stored["status"] == states.PENDING:
