@@ -393,3 +393,22 @@ def test_waiting_retry_locks_the_state_before_it_reads_it():
     verbs = [query["sql"].split()[0] for query in queries]
     assert (verbs[:2], verbs.index("COMMIT")) == (["BEGIN", "UPDATE"], len(verbs) - 1)
     assert backend.get_state("task") == "RETRY"
+
+
+@with_django
+def test_waiting_retry_that_aborts_its_transaction_is_stored_outside_it():
+    from django.db import connection, transaction
+
+    plain = Chord("a").backend
+
+    class Refusing(type(plain)):
+        def _store_result(self, *arguments, **options):
+            if connection.in_atomic_block:
+                # As after PostgreSQL has refused a NUL.
+                transaction.set_rollback(True)
+            return super()._store_result(*arguments, **options)
+
+    backend = extensions.subclass(Refusing, [storing._StoringBackend])(app=plain.app)
+    backend._store_or_postpone(Outcome("RETRY", "task", KeyError(), None, {}, is_late=True))
+
+    assert backend.get_state("task") == "RETRY"
