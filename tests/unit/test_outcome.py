@@ -202,6 +202,10 @@ def test_restart_of_redis_has_its_reason_and_its_impact(calls, broker, impact):
             [("celery_revision", {"state": "absent"}, {"removed": ["old"], "done": {"a": "removed"}})],
             ["remove the application old", "stop and remove a"],
         ),
+        (
+            [("rabbitmq_definitions", {}, {"changes": [f"add queue shop/celery_delayed_{level}" for level in range(28)]})],
+            ["add the queue shop/celery_delayed_* of RabbitMQ", QUIET],
+        ),
         ([("_build_commands", {"application": "shop"}, {"commands": 2})], ["run 2 build commands of shop"]),
         ([("systemd_units", {}, {"done": {"a\x1b[2J\nb": "started"}})], ["start a [2J b"]),
         ([("systemd_units", {}, {"done": {"a": "reloaded"}, "because": {"a": [*"12345678"]}})], ["reload a (1, 2, 3, 4, 5, 6 and 2 more)"]),
@@ -291,3 +295,10 @@ def test_command_is_shown_only_as_written_in_an_unencrypted_file(tmp_path, writt
 )
 def test_another_spelling_of_a_redis_setting_is_no_change(name, wanted, printed, is_same):
     assert spelling.is_same(name, wanted, printed) == is_same
+
+
+def test_service_of_a_new_timer_is_not_planned_to_start():
+    paths = {f"/etc/systemd/system/{unit}": "created" for unit in ("checks.service", "checks.timer", "guard.service")}
+    entries = [{"path": path, "secret": False} for path in paths]
+
+    assert [effect.subject for effect in effects.of_files(entries, paths, True)] == ["checks.timer", "guard.service"]

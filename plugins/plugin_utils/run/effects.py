@@ -43,6 +43,8 @@ _ACTIONS = {past: action for action, past in PAST.items()}
 _IN_REVISION = re.compile(r"/etc/celery/[^/]+/next/")
 _UNIT_FILE = re.compile(r"/etc/systemd/system/[^/@]+\.(service|timer)")
 _DEFINITION = re.compile(r"(?P<action>add|change|remove) (?P<kind>vhost|user|queue|policy|permission) (?P<name>.+?)(: (?P<settings>.+))?")
+#: The number of one of Celery's 28 delay queues, which share a line.
+_DELAY_LEVEL = re.compile(r"(?<=/celery_delayed_)\d+$")
 #: With fewer nodes, a quorum queue has no majority while one of them restarts.
 LEAST_REDUNDANT_NODES = 3
 
@@ -184,7 +186,8 @@ def _rabbitmq_definitions(call: Call) -> Iterator[Effect]:
     changes = [_DEFINITION.fullmatch(change) for change in call.result.get("changes", ())]
     for change in filter(None, changes):
         settings = tuple(change["settings"].split(", ")) if change["settings"] else ()
-        yield Effect(change["action"], f"the {change['kind']} {change['name']} of RabbitMQ", settings, impact="none" if settings else "")
+        name = _DELAY_LEVEL.sub("*", change["name"])
+        yield Effect(change["action"], f"the {change['kind']} {name} of RabbitMQ", settings, impact="none" if settings else "")
     if changes and not any(changes):
         yield Effect("change", "the exchanges, bindings or limits of RabbitMQ", impact="none")
 
@@ -235,7 +238,8 @@ def of_files(entries: list[dict[str, Any]], paths: Mapping[str, str], is_dry: bo
         if entry["secret"] and entry["state"] == "file" and paths.get(path) == "changed" and not _IN_REVISION.match(path):
             yield Effect("change", f"the secret file {path}")
         # The task that starts a new unit may be one that a dry run skips.
-        if is_dry and paths.get(path) == "created" and _UNIT_FILE.fullmatch(path):
+        has_timer = path.endswith(".service") and f"{path.removesuffix('.service')}.timer" in paths
+        if is_dry and paths.get(path) == "created" and _UNIT_FILE.fullmatch(path) and not has_timer:
             yield Effect("start", os.path.basename(path), (NEW,), certain=False)
 
 
