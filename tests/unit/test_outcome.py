@@ -12,6 +12,7 @@ import pytest
 from ansible import constants
 from ansible.parsing.dataloader import DataLoader
 from ansible.parsing.vault import VaultLib, VaultSecret
+from ansible.template import Templar
 from ansible_collections.celery_platform.stack.plugins.module_utils.host import pending_files
 from ansible_collections.celery_platform.stack.plugins.module_utils.redis import spelling
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import (
@@ -279,7 +280,15 @@ def test_command_is_shown_only_as_written_in_an_unencrypted_file(tmp_path, writt
     loader = DataLoader()
     loader.set_vault_secrets(secrets)
 
-    assert shown_commands.of_variable("commands", loader.load_from_file(str(file))["commands"], 2) == shown
+    assert shown_commands.of_variable("commands", loader.load_from_file(str(file), trusted_as_template=True)["commands"], 2) == shown
+
+
+def test_command_that_is_already_rendered_is_not_shown(tmp_path):
+    (file := tmp_path / "play.yml").write_text("['login {{ password }}']")
+    loader = DataLoader()
+    fact = Templar(loader, {"password": "Password91"}).template(loader.load_from_file(str(file), trusted_as_template=True))
+
+    assert shown_commands.of_variable("commands", fact, 1) == ["command 1 of commands"]
 
 
 @pytest.mark.parametrize(
@@ -290,6 +299,7 @@ def test_command_is_shown_only_as_written_in_an_unencrypted_file(tmp_path, writt
         ("client-output-buffer-limit", "replica 1mb 1kb 60", "normal 0 0 0 slave 1048576 1024 60 pubsub 1 1 60", True),
         ("client-output-buffer-limit", "pubsub 1 1 6", "normal 0 0 0 slave 1 1 6 pubsub 1 1 60", False),
         ("lazyfree-lazy-eviction", "YES", "yes", True),
+        ("loglevel", "NOTICE", "notice", True),
         ("maxmemory", "1mb", "1000000", False),
     ],
 )

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import re
+
 from .client import plain
 
 #: The flags of `notify-keyspace-events` for which `A` stands.
 ALL_EVENTS = "g$lshzxetd"
+#: A choice such as `yes` or `allkeys-lru`, which Redis accepts in any case.
+KEYWORD = re.compile(r"[a-z]+(-[a-z]+)*")
 #: A class of clients, and its three limits.
 WORDS_PER_CLASS = 4
 
@@ -19,4 +23,6 @@ def is_same(name: str, wanted: str, printed: str) -> bool:
         # Redis prints all classes, and calls replicas slaves.
         classes = [" ".join(words[start : start + WORDS_PER_CLASS]) for start in range(0, len(words), WORDS_PER_CLASS)]
         return all(f"{limits.replace('replica', 'slave')} " in f"{printed} " for limits in classes)
-    return " ".join(words) == printed or (printed in ("yes", "no") and wanted.lower() == printed)
+    if KEYWORD.fullmatch(printed):
+        return wanted.lower() == printed
+    return " ".join(words) == printed

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from ansible.parsing.vault import is_encrypted
+from ansible.template import is_trusted_as_template
 
 from ..ansible_internals import origin_of
 
@@ -19,8 +20,8 @@ def of_variable(name: str, unrendered: object, count: int) -> list[str]:
 
 
 def _is_readable(text: object) -> bool:
-    # An inline vault value is no `str`.
-    if not isinstance(text, str):
+    # An inline vault value is no `str`. A text that is already rendered, as by `set_fact`, is no longer a template.
+    if not (isinstance(text, str) and is_trusted_as_template(text)):
         return False
     if not (origin := origin_of(text)):
         return False
