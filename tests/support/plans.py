@@ -19,6 +19,8 @@ SECRETS = ["Nn7kR8vN2xLq7TfB9wYc3Old", "Zq4mT6wB1yHs8KdP5xJv\nLEAKED=2New"]
 COMMANDS_RUN = "/var/lib/celery/orders/tmp/commands-run"
 DROP_IN = "/etc/systemd/system/celery-orders-beat.service.d/team.conf"
 UNITS = "'celery-orders-*' 'redis*' 'rabbitmq*' epmd.socket 'prometheus*' 'flower*' nginx.service 'nftables-*' host-checks.timer"
+#: The leaders move when RabbitMQ restarts.
+LEADERS = "distribution of queue leaders"
 #: The words of the plan and of the summary for what systemd shows.
 ACTIONS = {"start": "start(?:ed)?", "restart": "restart(?:ed)?", "stop": "stop(?:ped)?(?: and removed?)?"}
 
@@ -133,12 +135,13 @@ def happened(before, after):
 
 
 def ending(node, heading, *arguments):
-    """Run site.yml, and return its output from the recap onwards."""
+    """Run site.yml, and return its output before and after the start of the recap."""
     run = node.run_playbook(*arguments, with_health=True)
     assert run.returncode == 0, run.stdout[-3000:] + run.stderr[-1000:]
     assert not [part for secret in SECRETS for part in re.split("[\n=]", secret) if len(part) > 5 and part in run.stdout + run.stderr]
     assert heading in run.stdout
-    return run.stdout[run.stdout.index("PLAY RECAP") :]
+    tasks, _, end = run.stdout.partition("PLAY RECAP")
+    return tasks, end
 
 
 def lines_of(text, host):
@@ -155,8 +158,10 @@ def commands_in(text):
     return re.findall(r"(?m)^  r[ua]n +sh -c 'echo (\w+)", text)
 
 
-def changed_tasks(text, host):
-    return re.search(rf"(?m)^{host} +: .*changed=(\d+)", text)[1]
+def changed_tasks(output, host):
+    """Return the names of a host's changed tasks, except the one whose work a dry run cannot know."""
+    tasks = re.findall(r"(?ms)^TASK \[([^\n]*)\] \*+$(.*?)(?=^TASK |\Z)", output)
+    return sorted(name for name, results in tasks if f"\nchanged: [{host}" in results and LEADERS not in name)
 
 
 def assert_plan_is_true(nodes, case, folder):
@@ -165,9 +170,9 @@ def assert_plan_is_true(nodes, case, folder):
     first.host.check_output("rm -f %s && sh -c %s", COMMANDS_RUN, case.disturbance)
     before = {name: state(node) for name, node in nodes.items()}
 
-    plan = ending(first, "Plan of the deploy", *arguments, "--check", "--diff")
+    planned_tasks, plan = ending(first, "Plan of the deploy", *arguments, "--check", "--diff")
     assert {name: state(node) for name, node in nodes.items()} == before
-    summary = ending(first, "Summary of the deploy", *arguments)
+    tasks, summary = ending(first, "Summary of the deploy", *arguments)
 
     print(case, plan, summary, sep="\n")
     for name, node in nodes.items():
@@ -177,5 +182,5 @@ def assert_plan_is_true(nodes, case, folder):
         assert not re.search(r"(?m)^  (may |restart +[^\s,]+(,|$))", planned), "An action is uncertain, or has no reason"
         # A dry run skips the tasks that need a host's first release.
         if "the application" not in planned:
-            assert changed_tasks(plan, name) == changed_tasks(summary, name), name
+            assert changed_tasks(planned_tasks, name) == changed_tasks(tasks, name), name
     assert re.search(r"(?m)^Health: (Healthy|No problems found)", summary)
