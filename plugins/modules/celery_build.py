@@ -202,7 +202,7 @@ def main() -> None:
     path, link = Path(module.params["path"]), module.params["link"]
     changed = not (path / ".complete").exists()
     result: dict[str, Any] = {"path": str(path), "built": changed}
-    if link and module.check_mode:
+    if link and module.check_mode and (changed or Path(link).resolve() != (path / "venv").resolve()):
         result[pending_files.NAME] = [{"path": link, "state": "link", "target": link_target(path, Path(link))}]
     try:
         if changed and not module.check_mode:

@@ -5,6 +5,7 @@
     - name: Check that a new connection succeeds
       ansible.builtin.wait_for_connection:
         timeout: "{{ firewall_rollback_seconds | int // 2 }}"
+      when: not ansible_check_mode
 
     - name: Install the rules permanently
       celery_platform.stack.firewall_table:
