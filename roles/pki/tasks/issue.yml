@@ -11,7 +11,7 @@
     curve: secp256r1
     format: pkcs8
     # A machine from a disk image has the key of the host that the certificate names.
-    force: "{{ pki_replace | bool or __pki_names_another_host }}"
+    force: &needs_new_key "{{ pki_replace | bool or __pki_names_another_host }}"
     owner: root
     group: "{{ __pki_one.group }}"
     mode: "0640"
@@ -57,12 +57,14 @@
     # A host's clock may lag behind the controller's.
     ownca_not_before: -1d
     ownca_not_after: "{{ __pki_not_after }}"
-    force: "{{ __pki_certificates_are_due }}"
+    # In check mode, the request still has the old key, to which the old certificate fits.
+    force: "{{ __pki_certificates_are_due or __pki_needs_new_key }}"
   delegate_to: localhost
   become: false
   vars:
     ansible_become: false
     ansible_python_interpreter: "{{ ansible_playbook_python }}"
+    __pki_needs_new_key: *needs_new_key
   no_log: true
   register: __pki_signed
 
