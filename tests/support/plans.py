@@ -94,7 +94,8 @@ def cases(changes):
             variables |= chance.choice(changes[subject])
         subjects = subjects[count:]
         found.append(Case(dict(variables), chance.choice([*DISTURBANCES, "true"])))
-    return [*found, Case({}, f"rm -f {DROP_IN}")]
+    # On RabbitMQ, any countdown may belong to the queue that this case removes.
+    return [*found, Case({"site_abandon_data": ["orders"]}, f"rm -f {DROP_IN}")]
 
 
 def arguments_of(case, folder):
