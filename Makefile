@@ -15,7 +15,8 @@ $(foreach name,ARGS $(filter-out ENV,$(OPTIONS)),$(eval override $(name) := $$(v
 
 .DEFAULT_GOAL := help
 OPERATIONS := lab-hosts deploy demo status dead-letters pause resume backlog periodic limits history unlock discard releases rollback \
-  maintain drain undrain backup restore rotate create-ca replace-ca upgrade drill compose console ssh environment secrets vendor destroy migrate
+  maintain drain undrain backup restore recover rotate create-ca replace-ca upgrade drill compose console ssh environment secrets vendor \
+  destroy migrate
 .PHONY: help clean $(OPERATIONS)
 
 help: ## List the targets

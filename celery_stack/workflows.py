@@ -260,6 +260,18 @@ def _deploy(request: Request) -> int:
     return 0
 
 
+def _recover(request: Request) -> int:
+    with asked_once(request) as request:
+        selection, arguments = _split_selection(request.arguments)
+        if not selection.runs:
+            return _single(request)
+        quiet = {"CELERY_STACK_SUMMARY": "failure"} if request.as_json else {}
+        # The source that the inventory names may not be the one to deploy, so the lab's own checks must not read it.
+        lab = replace(request, operation=OPERATIONS["lab-hosts"], values={"site_keep_release": True}, arguments=arguments)
+        status = _lab(replace(lab, environment={**request.environment, **quiet}))
+        return status or play(request, *request.site.sources(), *_words(request), log=_deploy_log(request.site))
+
+
 def _maintain(request: Request) -> int:
     if request.as_json or not _split_selection(request.arguments)[0].runs:
         return _single(request)
@@ -313,6 +325,7 @@ _WORKFLOWS: dict[str, Callable[[Request], int]] = {
     "secrets": _secrets,
     "compose": _compose,
     "deploy": _deploy,
+    "recover": _recover,
     "maintain": _maintain,
     "logs": _logs,
     "exec": _exec,

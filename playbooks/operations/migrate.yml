@@ -134,7 +134,11 @@
     - name: Read the state before the switch
       ansible.builtin.set_fact:
         __migrate_has_firewall: "{{ __firewall.unit_file in __probe.paths | default([]) }}"
-        __site_failure_note: "{{ __migrate_switch.notes.before }}"
+      when: __migrate.confirmed
+
+    - name: Create the note for a failed run
+      celery_platform.stack._closing_note:
+        failure: "{{ __migrate_switch.notes.before }}"
       when: __migrate.confirmed
 
 - name: Configure the hosts and the new brokers

@@ -57,27 +57,8 @@
       ansible.builtin.import_tasks: ../tasks/read_data_identity.yml
       vars: {__data_with_history: true}
 
-    - name: Read the record of the last backup
-      celery_platform.stack.redis_backup_record:
-        path: "{{ __site_backup_record }}"
-      register: __redis_recorded
-      when: inventory_hostname in __redis.backup_hosts and not redis_restore_file | default('')
-
-    - name: Check that the backup belongs to this deployment
-      ansible.builtin.assert:
-        that: not __redis.backup_catalog.restore_refusal
-        fail_msg: "{{ __redis.backup_catalog.restore_refusal }}"
-        quiet: true
-      run_once: true
-
-    - name: Create the decrypted backup
-      celery_platform.stack.redis_backup_decrypt:
-        src: "{{ __redis.restore_file }}"
-        identity: "{{ redis_backup_identity }}"
-        owner: "{{ __site_environment.path }} {{ __restore_directory }}"
-      run_once: true
-      check_mode: false
-      register: __restore_decrypted
+    - name: Read and decrypt the backup
+      ansible.builtin.import_tasks: tasks/open_backup.yml
 
     - name: Restore the backup
       block:
@@ -85,14 +66,7 @@
           ansible.builtin.import_tasks: tasks/restore.yml
       always:
         - name: Remove the decrypted backup from the controller
-          ansible.builtin.file:
-            path: "{{ __restore_decrypted.path }}"
-            state: absent
-          delegate_to: localhost
-          vars: {ansible_become: false}
-          run_once: true
-          check_mode: false
-          changed_when: false
+          ansible.builtin.import_tasks: tasks/close_backup.yml
 
         # On every host, because an interrupted run may have chosen others.
         - name: Remove the decrypted backup from the hosts
@@ -112,6 +86,7 @@
           file: "{{ __redis.restore_file }}"
           others: "{{ __redis.backup_catalog.kept }}"
           manifest: "{{ __restore_decrypted.manifest }}"
+          queues: "{{ __restore_decrypted.queues }}"
           planned: "{{ __restore }}"
           applications: "{{ __site.applications }}"
           now: "{{ now().timestamp() }}"

@@ -21,8 +21,8 @@
         quiet: true
 
     - name: Create the note for a failed run
-      ansible.builtin.set_fact:
-        __site_failure_note: "{{ __migrate_switch.notes.during }}"
+      celery_platform.stack._closing_note:
+        failure: "{{ __migrate_switch.notes.during }}"
       when: __migrate_switch.stops
 
     - name: Show the effect of an interruption
@@ -209,8 +209,8 @@
       register: __migrate_failure
 
     - name: Remove the note for a failed run
-      ansible.builtin.set_fact:
-        __site_failure_note: ""
+      celery_platform.stack._closing_note:
+        failure: ""
 
     - name: Stop the migration
       ansible.builtin.fail:
@@ -229,8 +229,8 @@
     - *variables
 
     - name: Create the note for a failed run
-      ansible.builtin.set_fact:
-        __site_failure_note: "{{ __migrate_switch.notes.commit }}"
+      celery_platform.stack._closing_note:
+        failure: "{{ __migrate_switch.notes.commit }}"
 
     - name: Remove the old services from the boot sequence
       celery_platform.stack._plain_cutover:
@@ -240,8 +240,8 @@
         services: "{{ __migrate_switch.services }}"
 
     - name: Create the note for a failure after the switch
-      ansible.builtin.set_fact:
-        __site_failure_note: "{{ __migrate_switch.notes.after }}"
+      celery_platform.stack._closing_note:
+        failure: "{{ __migrate_switch.notes.after }}"
 
     # The tasks need not wait for the rest of the deploy.
     - name: Move the old tasks and results

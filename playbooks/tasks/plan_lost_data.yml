@@ -35,6 +35,6 @@
 
 # A callback prints it and sets the exit status when all plays have run, including those of a playbook that imports site.yml.
 - name: Create the report of the lost data
-  ansible.builtin.set_fact:
-    __site_lost_data: "{{ __data_loss.ending }}"
+  celery_platform.stack._closing_note:
+    lost_data: "{{ __data_loss.ending }}"
   run_once: true

@@ -15,6 +15,7 @@ import subprocess
 import tempfile
 import termios
 import zipfile
+from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -23,6 +24,8 @@ from ansible.errors import AnsibleActionFail, AnsiblePromptInterrupt, AnsiblePro
 from ansible.plugins.action import ActionBase
 from ansible.utils.display import Display
 from ansible_collections.celery_platform.stack.plugins.module_utils.backups import archive
+from ansible_collections.celery_platform.stack.plugins.module_utils.formats import recovery_rules as rules
+from ansible_collections.celery_platform.stack.plugins.module_utils.redis.contents import parsed
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.restore import REDIS_FILE
 
 #: Terminal control sequences, and age's request for bug reports.
@@ -109,6 +112,18 @@ def unpack(backup: Path, identity: str, folder: Path, ask: Callable[[str], bytes
     return sorted(os.listdir(folder))
 
 
+def rabbitmq_queues(folder: Path) -> dict[str, dict[str, int]]:
+    """Return the number of tasks by application and queue, in the parts of RabbitMQ that `unpack` has written."""
+    found = {}
+    for part in folder.glob("*.jsonl"):
+        with part.open("rb") as file:
+            lines = (parsed(line) for line in file)
+            tasks = (line for line in lines if isinstance(line, dict) and line.get("saved") in (rules.QUEUED, rules.SCHEDULED))
+            if queues := Counter(str(task.get("queue")) for task in tasks):
+                found[part.stem] = dict(queues)
+    return found
+
+
 class ActionModule(ActionBase):
     """plugins/modules/redis_backup_decrypt.py documents the options."""
 
@@ -133,4 +148,12 @@ class ActionModule(ActionBase):
             shutil.rmtree(folder)
             reason = "age is not installed on the controller." if error.filename == "age" else error
             return result | {"failed": True, "msg": f"Cannot decrypt {backup} with {identity}: {reason}"}
-        return result | {"changed": False, "path": folder, "files": files, "manifest": archive.manifest_of(Path(backup))}
+        manifest = archive.manifest_of(Path(backup))
+        queues = manifest.get("queues", {}) | rabbitmq_queues(Path(folder))
+        contents = {
+            "files": files,
+            "manifest": manifest,
+            "queues": queues,
+            "has_all_queues": "queues" in manifest or REDIS_FILE not in files,
+        }
+        return result | {"changed": False, "path": folder} | contents

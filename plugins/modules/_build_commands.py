@@ -32,7 +32,7 @@ from pathlib import Path
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.celery_platform.stack.plugins.module_utils.host.text import printable
+from ansible_collections.celery_platform.stack.plugins.module_utils.host.text import last_lines, printable
 
 from ..module_utils.builds.build_sandbox import own, seal
 from ..module_utils.host import pending_files
@@ -47,7 +47,7 @@ def _run(command: Sequence[str], copy: Path, number: int) -> None:
     environment = os.environ | {"CELERY_REVISION": "next", "_CELERY_WRITABLE_SOURCE": f"{copy}:{copy.with_name('app')}"}
     done = subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)  # noqa: S603
     if done.returncode:
-        output = LOGIN.sub("://", done.stdout.decode(errors="replace"))[-2000:]
+        output = last_lines(LOGIN.sub("://", done.stdout.decode(errors="replace")), 2000)
         shown = printable(output, replacement="", keep="\n")
         problem = f"command {number} of celery_app_build_commands exited with status {done.returncode}:"
         raise OSError("\n".join([problem, shown, *load_advice(output)]))

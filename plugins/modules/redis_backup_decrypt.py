@@ -33,6 +33,14 @@ files:
   description: The names of the files in it.
   returned: success
   type: list
+queues:
+  description: The number of saved tasks by application and queue.
+  returned: success
+  type: dict
+has_all_queues:
+  description: False if C(queues) lacks the tasks in Redis, as for a backup of version 0.11.0 or earlier.
+  returned: success
+  type: bool
 manifest:
   description: The backup's manifest; empty for a backup of version 0.9.0 or earlier.
   returned: success

@@ -29,6 +29,7 @@ version:
   description: The server and its version, which decide the format of the file.
   returned: always
   type: str
+queues: {description: The number of tasks by application and queue., returned: with O(dest), type: dict}
 saved:
   description: The numbers of tasks, dead letters and results by application, counted just before the snapshot.
   returned: when I(dest) is given, except in check mode
@@ -47,7 +48,7 @@ from typing import Any
 from ..module_utils.backups.encryption import encrypted
 from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.redis.client import SERVER, Client, RedisError, connect, locked
-from ..module_utils.redis.contents import counts
+from ..module_utils.redis.contents import counts, queue_counts
 
 
 def rank(role: list[Any]) -> int:
@@ -98,7 +99,7 @@ def main() -> None:
             with locked(os.path.dirname(dest)):
                 counter = connect(server, timeout=60)
                 counter.raw = True
-                result["saved"] = counts(counter)
+                result["saved"], result["queues"] = counts(counter), queue_counts(counter)
                 result["bytes"] = dump(server, client, dest, module.params["recipients"])
     except (OSError, RedisError) as error:
         module.fail_json(msg=f"The Redis backup failed: {error}" if dest else f"Cannot reach Redis: {error}")

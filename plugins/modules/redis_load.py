@@ -22,6 +22,7 @@ RETURN = r"""
 created: {description: "When the backup was taken, in seconds since the epoch; 0 if the file does not say.", returned: success, type: int}
 saved: {description: "The backup's queued, scheduled, unacknowledged, dead_letters and results, by application.", returned: success,
   type: dict}
+queues: {description: The number of the backup's tasks by application and queue., returned: success, type: dict}
 added: {description: "The numbers that were added, by the decision for a task or the kind of a key.", returned: success, type: dict}
 omitted: {description: "The numbers of tasks and dead letters that were left out, by reason.", returned: success, type: dict}
 pauses: {description: "The queues whose pause is restored, by application.", returned: success, type: dict}
@@ -42,7 +43,7 @@ from typing import Any
 from ..module_utils.host.text import printable
 from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.redis.client import SERVER, Client, RedisError, connect, locked
-from ..module_utils.redis.contents import counts
+from ..module_utils.redis.contents import counts, queue_counts
 from ..module_utils.redis.merge import Merge, Selection
 
 #: Bytes at the start of an RDB file that hold its auxiliary fields.
@@ -153,12 +154,13 @@ def work(server: dict[str, Any], path: str, selection: dict[str, Any] | None = N
     target.raw = True
     with reader(path, server["user"], databases) as source:
         taken, saved = int(header_field(path, "ctime") or 0), counts(source)
+        queues = queue_counts(source)
         difference = Merge(source, target, taken, selected)
         difference.apply(check)
     added, omitted = dict(difference.added), dict(difference.skipped)
     unknown = {"count": len(difference.unknown), "examples": [printable(key, 80) for key in sorted(difference.unknown)[:3]]}
     notices = {"pauses": difference.pauses, "overdue": [printable(name, 80) for name in difference.overdue], "unknown": unknown}
-    return {"created": taken, "saved": saved, "added": added, "omitted": omitted, **notices}
+    return {"created": taken, "saved": saved, "queues": queues, "added": added, "omitted": omitted, **notices}
 
 
 def main() -> None:

@@ -155,3 +155,35 @@ def test_host_checks_the_data_of_rabbitmq(tmp_path, entry, view, names):
     outcome = host_check.check_rabbitmq(SimpleNamespace(host="a"), str(record), str(answer))
 
     assert [finding.name for finding in outcome.findings] == names
+
+
+def after(live, record, **given):
+    """Return the hosts' answers after a run that has found these IDs, and has stored new ones."""
+    planned = identity([live], record=record, **given)
+    stored = dict.fromkeys("01", planned["brokers"]["redis"]["id"])
+    return {"a": {"live": {"redis": stored}, "record": RECORD | {"brokers": planned["brokers"]}}}
+
+
+def intact(answers, id_):
+    return [place for place in "01" if data_identity.is_intact(answers, "redis", id_, place)]
+
+
+def test_accepted_loss_of_one_database_leaves_the_other_intact_for_earlier_backups():
+    first = after({"0": "old"}, WITH_PLACES, accept=True)
+    renewed, record = first["a"]["live"]["redis"]["0"], first["a"]["record"]
+
+    assert (intact(first, "old"), intact(first, renewed)) == (["0"], ["0", "1"])
+    assert intact(after({"0": renewed, "1": renewed}, record), "old") == ["0"]
+    assert intact(after({"0": renewed}, record, accept=True), "old") == ["0"]
+    assert intact(after({"1": renewed}, record, accept=True), "old") == []
+    assert intact({"a": {"live": {"redis": {"1": renewed}}, "record": record}}, "old") == []
+
+
+def test_restore_of_an_older_backup_leaves_the_data_intact_for_a_newer_backup():
+    assert intact(after(BOTH, WITH_PLACES, restored={"redis": "older"}), "old") == ["0", "1"]
+
+
+def test_former_id_ends_with_the_last_place_that_had_it():
+    first = after({"0": "old"}, WITH_PLACES, accept=True)
+
+    assert "former" not in after({}, first["a"]["record"], accept=True)["a"]["record"]["brokers"]["redis"]

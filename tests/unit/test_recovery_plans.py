@@ -77,7 +77,7 @@ def test_restore_reads_only_a_revoke_that_succeeded(tmp_path, program, revoked):
 @pytest.mark.parametrize(("runs", "is_warned"), [([], True), ([run("deploy", started="2026-01-01T00:00:00Z")], False)])
 def test_restore_warns_if_revokes_may_be_missing_from_the_history(runs, is_warned):
     loaded = {"a": {"added": {"scheduled": 1}, "omitted": {}}}
-    facts = {"file": "backup", "others": [], "manifest": {"saved": {}}, "applications": [], "now": 0, "check": True}
+    facts = {"file": "backup", "others": [], "queues": {}, "manifest": {"saved": {}}, "applications": [], "now": 0, "check": True}
 
     report = restore.report({"application": None, "dead_letters": False}, planned=plan(runs), loaded=loaded, restored=loaded, **facts)
 
@@ -87,7 +87,7 @@ def test_restore_warns_if_revokes_may_be_missing_from_the_history(runs, is_warne
 def test_failed_restore_does_not_say_that_the_backup_has_nothing_to_add():
     loaded, restored = {"a": {"added": {}, "omitted": {}}}, {"a": {"msg": "the queue batch cannot be paused"}}
     planned = plan() | {"rabbitmq": "a"}
-    facts = {"file": "backup", "others": [], "manifest": {"saved": {}}, "applications": [], "now": 0, "check": False}
+    facts = {"file": "backup", "others": [], "queues": {}, "manifest": {"saved": {}}, "applications": [], "now": 0, "check": False}
 
     report = restore.report({"application": None, "dead_letters": False}, planned=planned, loaded=loaded, restored=restored, **facts)
 
@@ -106,7 +106,15 @@ def test_failed_restore_does_not_say_that_the_backup_has_nothing_to_add():
 )
 def test_only_a_complete_restore_ends_a_loss(result, options, ids):
     manifest = {"saved": {}, "data": {"redis": "old"}}
-    facts = {"file": "backup", "others": [], "manifest": manifest, "applications": [{}, {}], "now": 0, "check": False}
+    facts = {
+        "file": "backup",
+        "others": [],
+        "queues": {},
+        "manifest": manifest,
+        "applications": [{"name": "a"}, {"name": "b"}],
+        "now": 0,
+        "check": False,
+    }
     options = {"application": None, "dead_letters": False} | options
 
     report = restore.report(options, planned=plan(), loaded={"a": result}, restored={"a": result}, **facts)
@@ -135,12 +143,24 @@ def test_countdowns_of_rabbitmq_return_only_if_their_vhost_is_lost(live, is_lost
 
 def test_report_ends_with_the_commands_for_the_review():
     loaded = {"a": {"added": {"restored": 2, "doubtful": 1}, "omitted": {}}}
-    facts = {"file": "backup", "others": [], "manifest": {"saved": {}}, "applications": [], "now": 0, "check": False}
+    facts = {"file": "backup", "others": [], "queues": {}, "manifest": {"saved": {}}, "applications": [], "now": 0, "check": False}
 
     report = restore.report({"application": None, "dead_letters": False}, planned=plan(), loaded=loaded, restored={"a": {}}, **facts)
 
     assert "Restored 2 tasks to review, 0 scheduled, 1 dead letters" in report["text"]
     assert report["text"].endswith("dead-letters replay --all --reason restored")
+
+
+def test_report_names_the_queues_that_the_inventory_lacks():
+    loaded = {"a": {"added": {"restored": 3}, "omitted": {}, "queues": {"shop": {"gone": 2, "mail": 1}, "foreign": {"other": 1}}}}
+    facts = {"file": "backup", "others": [], "queues": {}, "manifest": {"saved": {}}, "now": 0, "check": False}
+    facts["applications"] = [{"name": "shop", "queues": ["mail"]}]
+
+    report = restore.report({"application": None, "dead_letters": False}, planned=plan(), loaded=loaded, restored={"a": {}}, **facts)
+
+    assert [line.partition(" in this")[0] for line in report["text"].splitlines() if "lacks" in line] == [
+        "WARNING: The inventory lacks the queue gone of shop, with 2 tasks"
+    ]
 
 
 @pytest.mark.parametrize(("line", "effect", "status"), [(PURGED_LINE, "purged", 0), (REPLAYED_LINE, "replayed", 1)])

@@ -44,6 +44,8 @@ DROP_INS = {SERVICE_DROP_IN: "", "celery-monitor.conf": "EnvironmentFile=/etc/ce
 #: While this file is there, a host is drained: its workers and beat have it as a condition to start (module `celery_drain`). The host's
 #: exporter reads it, too, so that nobody is told of workers that are down.
 DRAINED = "/etc/celery/drained.prom"
+#: The note of the drain with which `recover` keeps new workers from starting before the restore.
+RECOVERY_DRAIN = "for a recovery"
 #: The long-running services of an application, as globs for the end of their names.
 SERVICE_KINDS = ("worker@*", "beat", "companion@*")
 #: Units that a drained host does not run.

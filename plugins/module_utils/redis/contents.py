@@ -12,11 +12,12 @@ import math
 import re
 import sys
 import time
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
 from ..formats import layout
-from ..formats.plain_layout import CONTROL_QUEUE, queue_of_list, task_name
+from ..formats.plain_layout import CONTROL_QUEUE, SEPARATOR, queue_of_list, task_name
 from . import paging
 from .client import Client
 
@@ -150,6 +151,29 @@ def task_id(store: Store, field: int | bytes, message: bytes) -> bytes:
         return bytes(((envelope.get("headers") or {}).get("id") or envelope["properties"]["correlation_id"]).encode())
     except (TypeError, LookupError, AttributeError, ValueError):
         return hashlib.sha256(message).hexdigest().encode()
+
+
+def _queues_in(client: Client, store: Store) -> Counter[str]:
+    """Return the number of a store's waiting or running tasks by queue."""
+    client("SELECT", store.database)
+    name = store.key.removeprefix(prefix_of(store.key)).decode(errors="replace")
+    if store.kind == "queued":
+        return Counter({name.partition(SEPARATOR)[0]: client("LLEN", store.key)})
+    if store.kind == "scheduled":
+        return Counter({name.removeprefix(layout.tasks_key("")): client("HLEN", store.key)})
+    if store.kind == "unacknowledged":
+        records = (parsed(record) for page in pages(client, store) for record in page.values())
+        # The message, its exchange and its queue.
+        return Counter(str(record[-1]) for record in records if isinstance(record, list) and record)
+    return Counter()
+
+
+def queue_counts(client: Client) -> dict[str, dict[str, int]]:
+    """Return the number of waiting or running tasks by application and queue."""
+    found: dict[str, Counter[str]] = {}
+    for store in stores(client):
+        found.setdefault(application_of(store.key), Counter()).update(_queues_in(client, store))
+    return {name: dict(+queues) for name, queues in found.items()}
 
 
 def counts(client: Client) -> dict[str, dict[str, int]]:

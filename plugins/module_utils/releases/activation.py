@@ -6,7 +6,7 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
-from ..host.systemd_units import Systemd, UnitError
+from ..host.systemd_units import RECOVERY_DRAIN, Systemd, UnitError, drained_note
 from . import switch_history, switch_messages
 from .broken_tasks import BrokenTasks
 from .host_revisions import HostRevisions, is_drained
@@ -120,6 +120,9 @@ class Activation:
         self._switch.complete(history, attempt.fallback if attempt.switched else None)
 
     def _warn_untried(self, history: History) -> None:
+        if drained_note() == RECOVERY_DRAIN:
+            # The recovery tests the release when it has undrained the host.
+            return
         release = ""
         name = switch_history.wanted_release(self._revisions, history)
         if name and history.untested == "release":

@@ -141,7 +141,8 @@ def _obtain_source(request: Request) -> Request:
 
     if request.repository:
         repository.fetch(request.repository, request.version, request.source)
-        return replace(request, source=repository.subdirectory_of(request.source, request.subdirectory))
+        private = [*request.private, *repository.copies_of(request.private, request.repository, request.source)]
+        return replace(request, source=repository.subdirectory_of(request.source, request.subdirectory), private=private)
     if not request.source.exists():
         raise PackingError(f"Cannot package the application: {request.source} does not exist. Check celery_app_source.")
     return request

@@ -6,8 +6,9 @@ import contextlib
 import os
 import re
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
+from urllib.parse import unquote
 
 from ..builds.logins import variables_of_git, without_repository_logins
 
@@ -89,6 +90,15 @@ def _resolve(folder: Path, version: str, url: str) -> str:
         with contextlib.suppress(OSError):
             return full_commit(folder, name)
     raise OSError(f"{url} has no branch, tag or commit named {version}")
+
+
+def copies_of(paths: Iterable[str], repository: str, checkout: Path) -> list[str]:
+    """Return the places in a checkout of those paths that are in its repository's own work tree, if that is on this machine."""
+    if not repository.startswith("file://"):
+        return []
+    top = Path(unquote(repository.removeprefix("file://"))).resolve()
+    resolved = (Path(path).expanduser().resolve() for path in paths)
+    return [str(checkout / path.relative_to(top)) for path in resolved if top in path.parents]
 
 
 def subdirectory_of(checkout: Path, name: str) -> Path:

@@ -9,7 +9,7 @@ from ...module_utils.backups.archive import REDIS_PART
 from ...module_utils.backups.data_identity import TITLES
 from ..commands import command
 from ..identity.backups import file_name
-from .backup_reports import backup_location, backup_source, manifest_lines
+from .backup_reports import UPLOADED, backup_location, backup_source, manifest_lines
 from .options import RefusedError
 
 Facts = Mapping[str, Any]
@@ -82,7 +82,7 @@ def plan(
         if groups.get(broker) and not host:
             raise RefusedError(f"No backup was created, because no host of {TITLES[broker]} answers. Run `{command('status')}`.")
     hosts = application_hosts(applications, groups.get("celery_beat", ()), groups.get("celery_worker", ()), answers)
-    location = backup_location(folder) if persistent else "uploaded" if uploads else ""
+    location = backup_location(folder) if persistent else UPLOADED if uploads else ""
     vanishes = (
         f"WARNING: {folder} is deleted when this job ends, so the status and the alert do not count this backup. "
         "Set redis_backup_upload_command, or set redis_backup_directory to a persistent volume."
@@ -148,6 +148,9 @@ def combine(
             total = manifest["saved"].setdefault(name, {})
             total |= {kind: total.get(kind, 0) + count for kind, count in counts.items()}
     manifest["omitted"] += problems
+    # Only Redis itself could read these numbers from its part. Other prefixes may belong to other programs.
+    in_redis = redis.get(planned["redis"], {}).get("queues", {})
+    manifest["queues"] = {name: queues for name, queues in in_redis.items() if name in manifest["applications"]}
     manifest["parts"] = sorted(name for names in parts.values() for name in names)
     text = "\n".join([f"Saved the backup {planned['path']}", *manifest_lines(manifest)])
     return {"manifest": manifest, "parts": parts, "text": text, "problems": problems}

@@ -26,6 +26,8 @@ KINDS = {
 MOST_SHOWN = 20
 #: Seconds by which the clocks of two controllers may differ.
 CLOCK_SKEW = 3600
+#: The recorded location of a backup whose directory ends with its CI job.
+UPLOADED = "uploaded"
 
 Counts = Mapping[str, Mapping[str, int]]
 
@@ -97,7 +99,7 @@ def backup_health(
     if former and not last:
         summary += f" since the hosts were replaced. Before that: {os.path.basename(former)}"
     if last > local:
-        summary += ", not in this controller's backup directory"
+        summary += ", uploaded by a CI job" if record["location"] == UPLOADED else ", not in this controller's backup directory"
     # A new site has max_age for its first backup, even if the controller had older backups when the site was deployed.
     is_first = not record["location"] and last in (0, record["last"])
     deployed = min(one["deployed"] for one in records)

@@ -2,6 +2,7 @@
 
 The hosts' record has the `deployment`, the `time` of its last change, and for each of the `brokers` the `id` of its data, the `places`
 that have this ID, and its `hosts`. After the loss of all hosts, a broker also has the ID in their last backup as its `predecessor`.
+When a broker's ID changes, its `former` IDs list the places that still have the data from their time.
 """
 
 from __future__ import annotations
@@ -60,7 +61,17 @@ def is_intact(answers: Answers, broker: str, id_: str, place: str = "") -> bool:
         return False
     if place not in recorded_places(answers, broker):
         place = SERVER_PLACES[broker]
+    entry = _newest(_records(answers)).get("brokers", {}).get(broker, {})
+    if place in entry.get("former", {}).get(id_, ()):
+        id_ = entry["id"]
     return id_ in _ids(answers, broker, [place])
+
+
+def _former_ids(entry: Facts, kept: set[str], new_id: str) -> dict[str, list[str]]:
+    """Return the field `former` of a record's entry that gets an ID. `kept` has the places with the entry's present ID."""
+    former = {**entry.get("former", {}), entry["id"]: kept}
+    remaining = {id_: sorted(kept.intersection(places)) for id_, places in former.items() if id_ != new_id}
+    return {id_: places for id_, places in remaining.items() if places}
 
 
 def lost_places(answers: Answers, expected: Facts) -> dict[str, list[str]]:
@@ -138,6 +149,7 @@ def plan(
         entry = brokers.setdefault(broker, {"id": max(live) or secrets.token_hex(8), "hosts": []})
         is_replaced = moves and entry["hosts"] and set(entry["hosts"]).isdisjoint(hosts)
         entry["hosts"] = list(hosts)
+        before = dict(entry)
         if broker in lost:
             if is_replaced or broker in restored:
                 del lost[broker]
@@ -146,6 +158,9 @@ def plan(
                 continue
             entry["id"] = max(live) or secrets.token_hex(8)
         entry["id"], entry["places"] = restored.get(broker) or entry["id"], list(places[broker])
+        entry.pop("former", None)
+        if former := _former_ids(before, kept_places(answers, broker, before["id"]), entry["id"]):
+            entry["former"] = former
         if entry["id"] not in _ids(answers, broker, [*places[broker], SERVER_PLACES[broker]]):
             assign[broker] = entry["id"]
     return {"assign": assign, "places": places, "brokers": brokers, "losses": losses, "lost": lost, "silent": silent}

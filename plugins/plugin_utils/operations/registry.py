@@ -40,6 +40,8 @@ def _queue(variable: str) -> Option:
     return Option("queue", variable, "The name of the queue.", make="QUEUE", required=True, positional=True)
 
 
+_BACKUP_FILE = Option("file", "redis_restore_file", "The backup, instead of the latest one.", Kind.PATH, "FILE")
+_BACKUP_ORIGIN = Option("origin", "redis_restore_origin", "Accept a backup of the deployment with this ID.", make="ORIGIN")
 _KEEP_RELEASE = _switch("keep-release", "site_keep_release", "Deploy the settings, but no new code.", "KEEP_RELEASE")
 _ABANDON = Option("abandon", "site_abandon_data", "Applications whose stored tasks may become unreadable.", Kind.LIST, "ABANDON")
 _HOST = Option("host", "--limit", "A host or a host pattern.", make="HOST", positional=True)
@@ -404,12 +406,24 @@ MAINTAIN = (
         "operations.restore",
         "Add a backup's data to the brokers. Tasks that may have run become dead letters.",
         (
-            Option("file", "redis_restore_file", "The backup, instead of the latest one.", Kind.PATH, "FILE"),
+            _BACKUP_FILE,
             Option("application", "restore_application", "Restore only this application.", Kind.APPLICATION, "APP"),
             _switch("dead-letters", "restore_dead_letters", "Restore only dead letters, also those that were purged."),
-            Option("origin", "redis_restore_origin", "Accept a backup of the deployment with this ID.", make="ORIGIN"),
+            _BACKUP_ORIGIN,
         ),
         destructive=True,
+        long=True,
+    ),
+    Operation(
+        "recover",
+        "operations.recover",
+        "Deploy to replaced hosts, and restore what the brokers have lost.",
+        (
+            _BACKUP_FILE,
+            _BACKUP_ORIGIN,
+            _switch("from-source", "recover_from_source", "Deploy celery_app_source, not the backup's commit, if no host has a release."),
+            _switch("accept-removed-queues", "recover_accept_removed_queues", "Continue although saved tasks have no queue."),
+        ),
         long=True,
     ),
     Operation(

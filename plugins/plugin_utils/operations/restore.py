@@ -8,7 +8,9 @@ from datetime import UTC, datetime
 from typing import Any
 
 from ...module_utils.formats import recovery_rules as rules
-from ...module_utils.host.text import duration
+from ...module_utils.formats.layout import QUEUE_NAME
+from ...module_utils.formats.plain_layout import queue_of_list
+from ...module_utils.host.text import counted, duration, printable
 from ..commands import command
 from .backup import application_hosts, rabbitmq_host
 from .backup_reports import MOST_SHOWN, backup_time, manifest_lines, redis_masters
@@ -151,6 +153,24 @@ def plan(
     return result
 
 
+def undeclared_queues(saved: Mapping[str, Mapping[str, int]], applications: Sequence[Facts]) -> list[str]:
+    """Name each queue that has saved tasks, but that the inventory lacks. `saved` has the numbers by application and queue."""
+    declared = {application["name"]: application["queues"] for application in applications}
+    return [
+        f"{printable(queue, 80)} of {name}, with {counted(count, 'task')}"
+        for name, queues in sorted(saved.items())
+        for queue, count in sorted(queues.items())
+        # The pattern excludes the runtime's own queues. A name may end with the suffix of a priority.
+        if QUEUE_NAME.fullmatch(queue) and {queue, queue_of_list(queue)}.isdisjoint(declared.get(name, ()))
+    ]
+
+
+def _queue_lines(saved: Mapping[str, Mapping[str, int]], applications: Sequence[Facts], chosen: str) -> Iterator[str]:
+    selected = [one for one in applications if one["name"] in saved and chosen in ("", one["name"])]
+    for queue in undeclared_queues({one["name"]: saved[one["name"]] for one in selected}, selected):
+        yield f"WARNING: The inventory lacks the queue {queue} in this backup. Declare it and deploy before you replay them."
+
+
 def _totals(results: Sequence[Facts], key: str) -> Counter[str]:
     return sum((Counter(result[key]) for result in results), Counter())
 
@@ -224,6 +244,7 @@ def report(
     restored: Mapping[str, Facts],
     now: float,
     check: bool,
+    queues: Mapping[str, Mapping[str, int]],
 ) -> dict[str, Any]:
     """Return the `text` of the report, its `error`, and the IDs of the data that is completely `restored`, by broker.
 
@@ -238,6 +259,7 @@ def report(
         restored: the result of `_restore_application` by host.
         now: seconds since the epoch.
         check: whether the run is in check mode.
+        queues: the result `queues` of `redis_backup_decrypt`.
     """
     redis = loaded.get(planned["redis"], {})
     results = [(host, restored.get(host, {})) for host in planned["jobs"]] + ([(planned["redis"], redis)] if planned["redis"] else [])
@@ -264,6 +286,8 @@ def report(
             f"what was revoked since the backup. Run `{command('revoke ID')}` for such a countdown, or it will run."
         )
     lines += _redis_lines(redis)
+    if not options["dead_letters"]:
+        lines += _queue_lines({**redis.get("queues", {}), **queues}, applications, options["application"] or "")
     if not errors and not check:
         lines += _pause_lines(redis.get("pauses", {}), planned["pauses"])
     lines += dict.fromkeys(_release_lines(manifest, planned["jobs"], restored))

@@ -33,7 +33,7 @@ CHECKS = {
     PLAYBOOKS / "preflight.yml",
     PLAYBOOKS / "operations/deployed.yml",
 }
-#: The callback is loaded. It writes BEGUN, CHANGED, LOST_DATA and OUTCOME, and acts on REFUSED and LOST.
+#: The callback is loaded. It writes BEGUN, CHANGED and OUTCOME, and acts on REFUSED and LOST.
 WATCHED = "watched"
 #: A task that may change a host has started under the lock.
 BEGUN = "begun"
@@ -45,6 +45,8 @@ OUTCOME = "outcome"
 RELEASES = "releases"
 #: The last lines of a run that has found a broker without its data, until the callback has printed them.
 LOST_DATA = "lost-data"
+#: The last lines of a run if a host fails.
+FAILURE_NOTE = "failure-note"
 #: Another run holds the lock on a host.
 REFUSED = "refused"
 #: The run no longer holds the lock. The content is the error message.

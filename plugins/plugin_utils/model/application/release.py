@@ -6,7 +6,7 @@ import hashlib
 import os.path
 import re
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, cast
 
 from ...application.sources import Source, application_source
 from ..inputs import UndefinedError, unique
@@ -24,7 +24,11 @@ class Release(Section):
 
     @derived
     def git(self) -> Source:
-        return application_source(self.settings.text("celery_app_source"))
+        source = application_source(self.settings.text("celery_app_source"))
+        # `recover` builds the backup's commit, also of a directory's repository.
+        if saved := self.settings.mapping("__recover", "versions", self.model.celery_app.name, default={}):
+            return cast("Source", {**source, **saved, "is_url": True})
+        return source
 
     @derived
     def is_git(self) -> bool:

@@ -23,7 +23,7 @@ READABLE = ("default", "progress", "minimal", "debug", "yaml", "unixy", "dense")
 
 
 class CallbackModule(CallbackBase):
-    """Prints problems with the lock, a deploy's plan or summary, `__site_lost_data`, and after a failure `__site_failure_note`."""
+    """Prints problems with the lock, a deploy's plan or summary, and the texts of the action `_closing_note`."""
 
     CALLBACK_VERSION = 2.0
     CALLBACK_TYPE = "aggregate"
@@ -33,11 +33,10 @@ class CallbackModule(CallbackBase):
     _only_checks = False
     _is_own_play = False
     _is_first_task = True
-    _failure_note = ""
 
     def v2_playbook_on_start(self, playbook: Any) -> None:
         """Forget the outcome of the previous playbook."""
-        self._failure_note = ""
+        run_state.write(run_state.FAILURE_NOTE)
         run_state.write(run_state.WATCHED)
         run_state.write(run_state.OUTCOME)
 
@@ -69,16 +68,11 @@ class CallbackModule(CallbackBase):
         self.v2_playbook_on_task_start(task, False)
 
     def v2_runner_on_ok(self, result: Any) -> None:
-        """Note a change, and keep the playbook's description of the state that a failure would leave, which no later task could show."""
+        """Note a change."""
         if result.is_changed() and not run_state.is_set(run_state.CHANGED):
             run_state.write(run_state.CHANGED)
         if result.task.action == "ansible.builtin.systemd_service" and _is_own_task(result.task) and recording.counts(result.task):
             recording.note_effects(result.host.get_name(), effects.of_service_task(result.result))
-        if result.task.action == "ansible.builtin.set_fact":
-            facts = result.result.get("ansible_facts", {})
-            self._failure_note = facts.get("__site_failure_note", self._failure_note)
-            if "__site_lost_data" in facts:
-                run_state.write(run_state.LOST_DATA, facts["__site_lost_data"])
 
     def v2_runner_on_failed(self, result: Any, ignore_errors: bool = False) -> None:
         """Treat a failure as a change."""
@@ -89,8 +83,8 @@ class CallbackModule(CallbackBase):
         failed, unreachable = any(stats.failures.values()), any(stats.dark.values())
         run_state.write(run_state.OUTCOME, "failed" if failed else "incomplete" if unreachable else "succeeded")
         self._show_outcome(stats)
-        if self._failure_note and (failed or unreachable):
-            self._display.error(self._failure_note)
+        if (failed or unreachable) and (note := run_state.read(run_state.FAILURE_NOTE)):
+            self._display.error(note)
         if not (report := run_state.read(run_state.LOST_DATA)):
             return
         # The callback `one_run` would print it again.

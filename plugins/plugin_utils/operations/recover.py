@@ -1,0 +1,134 @@
+"""The operation `recover`: the checks before a host changes, and the code that each application gets."""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote
+
+from ...module_utils.host.systemd_units import RECOVERY_DRAIN
+from ...module_utils.sources import repository
+from .. import paths
+from ..application.sources import application_source
+from ..commands import command
+from .backup_reports import manifest_lines
+from .options import RefusedError
+from .restore import undeclared_queues
+
+Facts = Mapping[str, Any]
+
+UNCHANGED = "Nothing was changed."
+
+
+def require_all_hosts(_: Facts, *, members: Sequence[str], listings: Mapping[str, Facts]) -> dict[str, Any]:
+    """Refuse unless every host has answered. A silent host may still have the running release, or the data."""
+    silent = [host for host in members if "applications" not in listings.get(host, {})]
+    if silent:
+        reasons = [f"  {host}: {listings.get(host, {}).get('msg', 'It is outside this run.')}".rstrip() for host in silent]
+        advice = "Replace a lost host under its name in the inventory, or remove it from there. Do not use --limit."
+        raise RefusedError("\n".join(["A recovery needs all hosts, but these did not answer:", *reasons, advice, UNCHANGED]))
+    return {}
+
+
+def _version_of(source: str, commit: str) -> dict[str, str]:
+    """Return the parts of `application_source` that select a commit of a source.
+
+    Raises:
+        OSError: if the source's repository cannot provide the commit.
+    """
+    found = application_source(source)
+    parts = {"version": commit}
+    if not found["is_url"]:
+        top, subdirectory = repository.git(paths.find(source), "rev-parse", "--show-toplevel", "--show-prefix")[0].split("\n")[:2]
+        parts |= {"repository": f"file://{quote(top)}", "subdirectory": subdirectory.removesuffix("/")}
+    with tempfile.TemporaryDirectory(prefix="celery-platform-") as folder:
+        repository.fetch(parts.get("repository", found["repository"]), commit, Path(folder))
+        repository.subdirectory_of(Path(folder), parts.get("subdirectory", found["subdirectory"]))
+    return parts
+
+
+def _saved_version(name: str, source: str, manifest: Facts) -> dict[str, str]:
+    """Return the result of `_version_of` for the commit that an application ran at the backup. Raises RefusedError."""
+    commit = manifest.get("applications", {}).get(name, {}).get("commit", "")
+    if not commit:
+        cause = "the backup names no commit"
+    elif commit.endswith("-dirty"):
+        cause = f"it was built from files that differed from the commit {commit.removesuffix('-dirty')}"
+    else:
+        try:
+            return _version_of(source, commit)
+        except OSError as error:
+            cause = f"the commit {commit} is not available: {str(error).splitlines()[0]}"
+    raise RefusedError(
+        f"The release of {name} cannot be built again, because {cause}.\n"
+        f"Make celery_app_source name the code that {name} should run, and run `{command('recover --from-source')}`. {UNCHANGED}"
+    )
+
+
+def _check_queues(options: Facts, decrypted: Facts, applications: Sequence[Facts]) -> Iterator[str]:
+    """Yield warnings about saved tasks that may have no queue. Raises RefusedError if some have none, unless the operator accepts that."""
+    if not decrypted["has_all_queues"]:
+        yield "WARNING: An earlier version took this backup, so only the restore can tell whether the inventory lacks any of its queues."
+    missing = undeclared_queues(decrypted["queues"], applications)
+    if missing and not options["accept_removed_queues"]:
+        advice = (
+            "Add them to the inventory. If they were removed on purpose, run "
+            f"`{command('recover --accept-removed-queues')}`, which still returns the tasks of a remaining application for review."
+        )
+        lines = ["The backup has tasks for queues that the inventory lacks:", *(f"  {queue}" for queue in missing)]
+        raise RefusedError("\n".join([*lines, advice, UNCHANGED]))
+    yield from (f"WARNING: The inventory lacks the queue {queue}." for queue in missing)
+
+
+def plan(
+    options: Facts,
+    *,
+    file: str,
+    decrypted: Facts,
+    applications: Sequence[Facts],
+    workers: Sequence[str],
+    listings: Mapping[str, Facts],
+    sources: Mapping[str, str],
+    check: bool,
+) -> dict[str, Any]:
+    """Decide which code each application gets, and which hosts wait for the restore.
+
+    Args:
+        options: the validated options.
+        file: the backup.
+        decrypted: the result of `redis_backup_decrypt`.
+        applications: the deployment's applications.
+        workers: the hosts of workers and beat.
+        listings: the result of `_running_releases` by host.
+        sources: `celery_app_source` by host.
+        check: whether the run is a rehearsal, which needs the backup's commit even if a host has survived.
+
+    Returns:
+        `built`: the applications without a surviving release. The others keep theirs.
+        `versions`: for those of them that get the backup's commit, the parts that replace those of `application_source`.
+        `held`, `note`: the hosts that are drained until the restore has ended, and the note of that drain.
+        `text`: the report.
+    """
+    manifest = decrypted["manifest"]
+    lines = [f"The key opens the backup {file}", *(manifest_lines(manifest) if manifest else ())]
+    lines += _check_queues(options, decrypted, applications)
+    built, versions = [], {}
+    for application in applications:
+        name, hosts = application["name"], [host for host in application["hosts"] if host in workers]
+        survivors = [host for host in hosts if name in listings[host]["applications"]]
+        version = {}
+        if hosts and not options["from_source"] and (check or not survivors):
+            version = _saved_version(name, sources[hosts[0]], manifest)
+        code = f"the backup's commit {version['version']}" if version else "the code in celery_app_source"
+        if survivors:
+            lines.append(f"{name} keeps the release that runs on {', '.join(survivors)}.")
+            if check:
+                lines.append(f"After the loss of these hosts, it would get {code}.")
+        elif hosts:
+            built.append(name)
+            versions[name] = version
+            lines.append(f"{name} has lost all its hosts, and gets {code}.")
+    held = [host for host in workers if not listings[host]["applications"]]
+    return {"built": built, "versions": versions, "held": held, "note": RECOVERY_DRAIN, "text": "\n".join(lines)}

@@ -1,0 +1,107 @@
+"""The checks with which `recover` begins. On hosts: tests/e2e/operations/test_recover.py."""
+
+import subprocess
+
+import pytest
+from ansible_collections.celery_platform.stack.plugins.module_utils.host.text import last_lines
+from ansible_collections.celery_platform.stack.plugins.module_utils.sources import repository
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import recover
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.options import RefusedError
+
+NEW = {"applications": {}}
+DEPLOYED = {"applications": {"shop": {"current": "a"}}}
+
+
+@pytest.fixture
+def source(tmp_path):
+    """Return a directory in a repository whose code has moved on, and the earlier commit."""
+    (folder := tmp_path / "my shop@100%" / "backend").mkdir(parents=True)
+    git = ["git", "-C", folder.parent, "-c", "user.name=Test", "-c", "user.email=test@example.org"]
+    subprocess.run([*git, "init", "--quiet"], check=True)
+    for version in ("1", "2"):
+        (folder / "version").write_text(version)
+        subprocess.run([*git, "add", "."], check=True)
+        subprocess.run([*git, "commit", "--quiet", "--message", version], check=True)
+    return folder, repository.full_commit(folder, "HEAD~")[:12]
+
+
+def plan(source, commit, listings, queues=None, check=False, **options):
+    manifest = {"saved": {}, "applications": {"shop": {"commit": commit}}}
+    return recover.plan(
+        {"from_source": False, "accept_removed_queues": False} | options,
+        file="backup.age",
+        decrypted={"manifest": manifest, "queues": queues or {}, "has_all_queues": True},
+        applications=[{"name": "shop", "hosts": [*listings, "web"], "queues": ["default", "mail:eu"]}],
+        workers=list(listings),
+        listings=listings,
+        sources=dict.fromkeys(listings, str(source)),
+        check=check,
+    )
+
+
+def test_lost_application_gets_the_backups_commit_without_a_change_of_the_checkout(source, tmp_path):
+    folder, commit = source
+
+    planned = plan(folder, commit, {"a": NEW, "b": NEW})
+
+    version = planned["versions"]["shop"]
+    repository.fetch(version["repository"], version["version"], tmp_path / "built")
+    assert (tmp_path / "built" / version["subdirectory"] / "version").read_text() == "1"
+    assert (folder / "version").read_text() == "2"
+    assert (planned["built"], planned["held"]) == (["shop"], ["a", "b"])
+
+
+def test_private_files_of_a_local_repository_are_private_in_its_checkout(source, tmp_path):
+    folder, commit = source
+    url = plan(folder, commit, {"a": NEW})["versions"]["shop"]["repository"]
+
+    assert repository.copies_of([str(folder / "password"), "/etc/password"], url, tmp_path) == [str(tmp_path / "backend/password")]
+
+
+def test_surviving_release_needs_no_commit_except_in_a_rehearsal(source):
+    listings = {"a": DEPLOYED, "b": NEW}
+
+    planned = plan(source[0], "0" * 12, listings)
+
+    assert (planned["built"], planned["held"]) == ([], ["b"])
+    with pytest.raises(RefusedError, match="000000000000 is not available"):
+        plan(source[0], "0" * 12, listings, check=True)
+
+
+@pytest.mark.parametrize(
+    ("commit", "cause"), [("", "names no commit"), ("abc-dirty", "differed from the commit abc"), ("abc", "not available")]
+)
+def test_missing_commit_is_refused_until_the_advice_is_followed(tmp_path, commit, cause):
+    with pytest.raises(RefusedError, match=rf"(?s){cause}.*recover --from-source"):
+        plan(tmp_path, commit, {"a": NEW})
+
+    assert plan(tmp_path, commit, {"a": NEW}, from_source=True)["versions"] == {"shop": {}}
+
+
+def test_saved_tasks_without_a_queue_are_refused_until_the_advice_is_followed(tmp_path):
+    queues = {"shop": {"default": 1, "default:3": 1, "mail:eu": 1, "control:outcomes": 1, "gone": 22}, "removed": {"default": 1}}
+
+    with pytest.raises(RefusedError, match="recover --accept-removed-queues") as refusal:
+        plan(tmp_path, "", {"a": DEPLOYED}, queues)
+
+    assert str(refusal.value).splitlines()[1:-2] == ["  default of removed, with 1 task", "  gone of shop, with 22 tasks"]
+    assert "lacks the queue gone of shop" in plan(tmp_path, "", {"a": DEPLOYED}, queues, accept_removed_queues=True)["text"]
+
+
+def test_silent_host_is_not_taken_for_lost():
+    with pytest.raises(RefusedError, match=r"(?s)b: No route.*c: It is outside this run"):
+        recover.require_all_hosts({}, members=["a", "b", "c"], listings={"a": NEW, "b": {"msg": "No route"}})
+
+
+@pytest.mark.parametrize(
+    ("limit", "shown"),
+    [
+        (11, "one\ntwo\nsix"),
+        (9, "(Only the last 2 of 3 lines are shown.)\ntwo\nsix"),
+        (7, "(Only the last 2 of 3 lines are shown.)\ntwo\nsix"),
+        (6, "(Only the last 1 of 3 lines are shown.)\nsix"),
+        (2, "(Only the last 2 of 11 characters are shown.)\nix"),
+    ],
+)
+def test_shortened_output_has_whole_lines_and_the_total(limit, shown):
+    assert last_lines("one\ntwo\nsix", limit) == shown
