@@ -12,6 +12,8 @@ from pathlib import Path
 
 import pytest
 import redis
+from ansible_collections.celery_platform.stack.plugins.module_utils.redis import contents
+from ansible_collections.celery_platform.stack.plugins.module_utils.redis.client import connect
 
 from support import REPOSITORY
 from support.sentinels import Servers
@@ -132,6 +134,20 @@ def test_passphrase_is_asked_for_once_and_only_in_a_terminal(site, kind):
     assert shown.count("Enter passphrase") == 1
     assert "Restored 1 tasks to review" in shown
     assert PASSPHRASE not in shown + (site.folder / "log").read_text()
+
+
+def test_saved_tasks_are_counted_by_queue(tmp_path):
+    with Servers(tmp_path) as servers:
+        port = servers.redis()
+        server, message = redis.Redis(port=port), {"body": "", "headers": {"id": "a", "task": "job"}, "properties": {}}
+        for key in ("shop:mail", "shop:mail\x06\x163", "blog:mail"):
+            server.lpush(key, json.dumps(message))
+        server.hset("shop:scheduled-tasks:later", "tag", json.dumps(message))
+        server.hset("shop:unacked", "tag", json.dumps([message, "", "running"]))
+        client = connect({"address": "127.0.0.1", "port": port, "user": "redis", "passwords": [""], "tls": {}})
+        client.raw = True
+
+        assert contents.queue_counts(client) == {"shop": {"mail": 2, "later": 1, "running": 1}, "blog": {"mail": 1}}
 
 
 def test_backup_that_vanishes_with_its_job_is_not_recorded(site):

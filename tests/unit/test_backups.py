@@ -177,3 +177,9 @@ def test_status_names_the_backup_of_replaced_hosts(tmp_path):
     health = backups.backup_health([record], str(tmp_path), 60, 110, files=[], former="backups/backup-old.age")
 
     assert health == {"summary": "Last backup: none since the hosts were replaced. Before that: backup-old.age", "problems": []}
+
+
+def test_backup_that_a_ci_job_has_uploaded_is_not_called_absent(tmp_path):
+    record = {"deployed": NOW, "last": NOW, "location": backups.UPLOADED}
+
+    assert backups.backup_health([record], str(tmp_path), HOUR, NOW, [])["summary"] == "Last backup: (0 s old), uploaded by a CI job"
