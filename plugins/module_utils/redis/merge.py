@@ -179,9 +179,9 @@ class Merge:
         kind = rules.QUEUED if store.kind == "unacknowledged" else store.kind
         if is_present:
             return rules.Saved(kind, is_present=True)
-        state = self._state_since_backup(entry)
         if entry.is_letter:
-            return rules.Saved(kind, entry.ids, state=state)
+            return rules.Saved(kind, entry.ids)
+        state = self._state_since_backup(entry)
         content, _ = restored_letters.unpacked(store, entry.message)
         headers = restored_letters.headers_of(content)
         is_revoked = revoke_rules.is_revoked(headers, self._revokes_of(store))

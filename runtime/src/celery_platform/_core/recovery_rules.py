@@ -129,9 +129,8 @@ def _decide_letter(saved: Saved, situation: Situation) -> str:
         return DOUBTFUL if _is_listed(saved, situation.replayed) else DEAD_LETTERS
     if removal and _is_final(removal, situation):
         return removal
-    if saved.state == "SUCCESS":
-        return FINISHED
-    # No history is certain to have every replay: it lacks those of `celery-exec`, and is lost with its host.
+    # No history is certain to have every replay: it lacks those of `celery-exec`, and is lost with its host. A stored success proves no
+    # replay either, because another task may have had the same ID.
     return DOUBTFUL
 
 

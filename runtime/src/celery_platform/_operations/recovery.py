@@ -164,7 +164,7 @@ class Restore:
         is_stored = letter.key in self._letters
         if is_stored:
             rules.pair(self._live, id_)
-        saved = rules.Saved(rules.DEAD_LETTERS, (id_, letter.key), is_present=is_stored, state=self._state(id_))
+        saved = rules.Saved(rules.DEAD_LETTERS, (id_, letter.key), is_present=is_stored)
         return rules.decide(saved, self._situation)
 
     def _decide_task(self, original: Original, kind: str) -> str:
