@@ -27,7 +27,8 @@ added: {description: "The numbers that were added, by the decision for a task or
 omitted: {description: "The numbers of tasks and dead letters that were left out, by reason.", returned: success, type: dict}
 pauses: {description: "The queues whose pause is restored, by application.", returned: success, type: dict}
 overdue: {description: The names of the RedBeat entries that skip a run., returned: success, type: list}
-unknown: {description: "The C(count) and some C(examples) of the unknown keys, which are left out.", returned: success, type: dict}
+left_out: {description: "The C(count) and some C(examples) of the applications' keys that are missing from an intact database.",
+  returned: success, type: dict}
 """
 
 import os
@@ -158,8 +159,8 @@ def work(server: dict[str, Any], path: str, selection: dict[str, Any] | None = N
         difference = Merge(source, target, taken, selected)
         difference.apply(check)
     added, omitted = dict(difference.added), dict(difference.skipped)
-    unknown = {"count": len(difference.unknown), "examples": [printable(key, 80) for key in sorted(difference.unknown)[:3]]}
-    notices = {"pauses": difference.pauses, "overdue": [printable(name, 80) for name in difference.overdue], "unknown": unknown}
+    left_out = {"count": len(difference.left_out), "examples": [printable(key, 80) for key in sorted(difference.left_out)[:3]]}
+    notices = {"pauses": difference.pauses, "overdue": [printable(name, 80) for name in difference.overdue], "left_out": left_out}
     return {"created": taken, "saved": saved, "queues": queues, "added": added, "omitted": omitted, **notices}
 
 

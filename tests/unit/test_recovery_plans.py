@@ -64,6 +64,7 @@ def test_loss_of_only_the_results_revives_no_countdown_or_pause():
 
     assert (found["pauses"], found["selection"]["reschedule"]) == ({}, False)
     assert found["selection"]["lost_databases"] == {"0": False, "1": True}
+    assert found["selection"]["applications"] == ["shop"]
 
 
 @pytest.mark.parametrize(("program", "revoked"), [("true", ["one"]), ("false", [])])

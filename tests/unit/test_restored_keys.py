@@ -34,12 +34,20 @@ MESSAGE = {
         (b"shop:concurrency:mail", "transient"),
         (b"shop:_kombu.binding.mail", "transient"),
         (b"celery-platform:data-id", "transient"),
-        (b"shop:cart:7", "unknown"),
-        (b"session", "unknown"),
+        (b"shop:unacked_mutex", "transient"),
+        (b"plain:_kombu.binding.mail", "transient"),
+        (b"plain:redbeat::schedule", "schedules"),
+        (b"celery-task-meta-1", "results"),
+        (b"shop:cart:7", "application_keys"),
+        (b"shop:unacked_orders", "application_keys"),
+        (b"shop-cache:tasks:7", "application_keys"),
+        (b"shop-cache:revoked:token", "application_keys"),
+        (b"shop-cache:paused:account", "application_keys"),
+        (b"session", "application_keys"),
     ],
 )
 def test_kind_of_a_key(key, kind):
-    assert restored_keys.kind_of(key) == kind
+    assert restored_keys.kind_of(key, ["shop"]) == kind
 
 
 @pytest.mark.parametrize(

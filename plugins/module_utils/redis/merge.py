@@ -33,8 +33,10 @@ class Selection:
     only_dead_letters: bool = False
     #: Whether countdowns and pauses return. If Redis has not lost its tasks, a missing one was removed on purpose.
     reschedule: bool = True
-    #: Whether each database has lost its data, by its number. `reschedule` stands for a database that is not listed.
+    #: Whether each database has lost its data, by its number.
     lost_databases: Mapping[str, bool] = field(default_factory=dict)
+    #: The names of the applications in the inventory and in the backup.
+    applications: Sequence[str] = ()
     revoked: Mapping[str, Sequence[str]] = field(default_factory=dict)
     replayed: Mapping[str, Sequence[str]] = field(default_factory=dict)
     purged: Mapping[str, Sequence[str]] = field(default_factory=dict)
@@ -45,6 +47,11 @@ class Selection:
     def includes(self, key: bytes, kind: str = "") -> bool:
         """Return whether a key, which may be a store of this kind, is selected."""
         return self.application in ("", application_of(key)) and (kind == rules.DEAD_LETTERS or not self.only_dead_letters)
+
+    def has_lost(self, database: int) -> bool:
+        """Return whether a database has lost its data. A database that is not listed is lost only with the whole server."""
+        is_server_lost = self.reschedule and all(self.lost_databases.values())
+        return self.lost_databases.get(str(database), is_server_lost)
 
     def situation(self, application: str, taken: float) -> rules.Situation:
         """Return what is known about an application since a backup of this Unix time."""
@@ -124,9 +131,9 @@ class Merge:
         self.skipped: Counter[str] = Counter()
         #: The queues whose pause is copied, by application.
         self.pauses: dict[str, list[str]] = {}
-        #: The names of the RedBeat entries that skip a run, and the keys that are not copied because their meaning is unknown.
+        #: The names of the RedBeat entries that skip a run, and the applications' keys that are missing from an intact database.
         self.overdue: list[str] = []
-        self.unknown: list[str] = []
+        self.left_out: list[str] = []
         #: The decision for each task that is added.
         self._decisions: dict[Store, dict[int | bytes, str]] = defaultdict(dict)
         self._revokes: dict[bytes, dict[str, float]] = {}
@@ -290,21 +297,24 @@ class Merge:
         found: dict[str, set[bytes]] = defaultdict(set)
         for page in self._selected_keys():
             for key in page:
-                if key not in of_tasks and (kind := restored_keys.kind_of(key)) != restored_keys.RESULTS:
+                if key not in of_tasks and (kind := restored_keys.kind_of(key, self._selection.applications)) != restored_keys.RESULTS:
                     found[kind].add(key)
-        self.unknown += [_text(key) for key in found[restored_keys.UNKNOWN] if not self._target("EXISTS", key)]
+        keys = restored_keys.Keys(self._source, self._target)
+        application_keys = keys.absent(found[restored_keys.APPLICATION_KEYS])
         if not self._selection.reschedule:
             found[restored_keys.PAUSES] = set()
         # RedBeat's entries are in the database of the results if there is one, which can be lost without the tasks.
-        if not self._selection.lost_databases.get(str(database), self._selection.reschedule):
+        if not self._selection.has_lost(database):
             found[restored_keys.SCHEDULES] = set()
-        keys = restored_keys.Keys(self._source, self._target)
+            self.left_out += map(_text, application_keys)
+            application_keys = []
         schedules = found[restored_keys.SCHEDULES]
         return {
             restored_keys.REVOKES: keys.missing(found[restored_keys.REVOKES], merges=True),
             restored_keys.PAUSES: keys.missing(self._lasting_pauses(found[restored_keys.PAUSES])),
             restored_keys.CHORDS: keys.chords(found[restored_keys.CHORDS]),
             restored_keys.SCHEDULES: (write for due_times in schedules for write in keys.entries(due_times, self.overdue)),
+            restored_keys.APPLICATION_KEYS: keys.whole(application_keys),
             restored_keys.RESULTS: (write for page in self._result_keys() for write in keys.missing(page)),
         }
 

@@ -1,4 +1,4 @@
-"""The keys without tasks that a restore copies. A key of unknown meaning could start work, so it is only counted."""
+"""The keys without tasks that a restore copies, and the writes that copy them."""
 
 from __future__ import annotations
 
@@ -12,33 +12,46 @@ from itertools import compress, islice
 from ..formats import layout
 from .batches import MOST_REPLIES, Command, Write, read_all
 from .client import Client
-from .contents import OWN_PREFIX, parsed, prefix_of
+from .contents import OWN_PREFIX, application_of, parsed, prefix_of
 
 RESULTS, CHORDS, REVOKES, PAUSES, SCHEDULES = "results", "chords", "revokes", "pauses", "schedules"
-TRANSIENT, UNKNOWN = "transient", "unknown"
+#: The keys that are never copied, and the keys that the applications have written for their own purposes, such as sessions.
+TRANSIENT, APPLICATION_KEYS = "transient", "application_keys"
 #: RedBeat's keys: the start of each entry's, the due times by entry, and the names of the entries from `beat_schedule`.
 ENTRY, DUE_TIMES, STATIC_NAMES = b"redbeat:", b"redbeat::schedule", b"redbeat::statics"
 #: The suffixes of a chord's counters, and those of its size and of the claim to end it (celery_platform/_results/redis_chords.py).
 COUNTER, SIZE, CLAIM = re.compile(rb"[.][a-z]\Z"), b".s", b".c"
 #: The first pattern that matches the start of a name gives its kind. Celery 5.4 puts an underscore before the key of a result.
-KINDS = {
+CELERY_KINDS = {
     RESULTS: f"_?{layout.TASK_RESULT}",
-    CHORDS: f"_?{layout.GROUP_RESULT}|migration:",
-    REVOKES: "revoked:",
-    PAUSES: layout.PAUSE_PREFIX,
+    CHORDS: f"_?{layout.GROUP_RESULT}",
     SCHEDULES: f"{DUE_TIMES.decode()}$",
     # Running services write these again. Indexes and RedBeat's entries are copied with the data that they belong to.
-    TRANSIENT: f"({'|'.join(layout.RESERVED_WORDS)}):|_kombu[.]|celeryev[.]|.*[.]pidbox|unacked|{layout.DEAD_LETTER_INDEX}",
+    TRANSIENT: f"{ENTRY.decode()}|_kombu[.]|celeryev[.]|.*[.]pidbox|unacked(_index|_mutex)?$|{layout.DEAD_LETTER_INDEX}",
 }
-PATTERN = re.compile("|".join(f"(?P<{kind}>{pattern})" for kind, pattern in KINDS.items()).encode())
+#: The same for the keys of the runtime package. Under another prefix, such as a cache user's, these words are not reserved.
+RUNTIME_KINDS = {
+    CHORDS: "migration:",
+    REVOKES: "revoked:",
+    PAUSES: layout.PAUSE_PREFIX,
+    TRANSIENT: f"({'|'.join(layout.RESERVED_WORDS)}):",
+}
+CELERY_PATTERN, RUNTIME_PATTERN = (
+    re.compile("|".join(f"(?P<{kind}>{pattern})" for kind, pattern in kinds.items()).encode()) for kinds in (CELERY_KINDS, RUNTIME_KINDS)
+)
+#: RESTORE alone would fail the transaction if the application has just written the key. The arguments are the deadline and the dump.
+RESTORE_IF_MISSING = "if redis.call('EXISTS', KEYS[1]) == 0 then redis.call('RESTORE', KEYS[1], ARGV[1], ARGV[2], 'ABSTTL') end"
 
 
-def kind_of(key: bytes) -> str:
-    """Return one of KINDS, or UNKNOWN."""
+def kind_of(key: bytes, applications: Collection[str] = ()) -> str:
+    """Return the kind of a key. `applications` are the names under which the runtime package writes; if empty, it may use any."""
     if key.startswith(OWN_PREFIX):
         return TRANSIENT
-    match = PATTERN.match(key.removeprefix(prefix_of(key)))
-    return str(match.lastgroup) if match else UNKNOWN
+    name = key.removeprefix(prefix_of(key))
+    match = CELERY_PATTERN.match(name)
+    if not match and (not applications or application_of(key) in applications):
+        match = RUNTIME_PATTERN.match(name)
+    return str(match.lastgroup) if match else APPLICATION_KEYS
 
 
 class Keys:
@@ -65,6 +78,20 @@ class Keys:
                     continue
                 if write:
                     yield write
+
+    def absent(self, keys: Collection[bytes]) -> list[bytes]:
+        """Return the keys that the target lacks."""
+        found = read_all(self._target, (("EXISTS", key) for key in keys))
+        return [key for key, exists in zip(keys, found, strict=True) if not exists]
+
+    def whole(self, keys: Collection[bytes]) -> Iterator[Write]:
+        """Yield a write for each key, of any type. It does nothing if the target has the key by then."""
+        deadlines = read_all(self._source, (("PEXPIRETIME", key) for key in keys))
+        dumps = read_all(self._source, (("DUMP", key) for key in keys))
+        for key, deadline, dump in zip(keys, deadlines, dumps, strict=True):
+            # A key can expire during the restore. To RESTORE, a deadline of 0 means no expiry.
+            if dump is not None:
+                yield [("EVAL", RESTORE_IF_MISSING, 1, key, max(deadline, 0), dump)]
 
     def chords(self, keys: Collection[bytes]) -> Iterator[Write]:
         """Yield the writes for the keys of groups, and for the counters of the chords that the target has lost.

@@ -26,7 +26,12 @@ REDIS_FILE = "redis.rdb"
 REMOVALS = ("revoked", "replayed", "purged")
 ADDED = {rules.RESTORED: "tasks to review", rules.SCHEDULED: "scheduled", rules.DEAD_LETTERS: "dead letters", "results": "results"}
 #: These are shown only if there are any.
-ALSO_ADDED = {rules.SET_ASIDE: "set aside", "chords": "keys of groups and chords", "schedules": "RedBeat entries"}
+ALSO_ADDED = {
+    rules.SET_ASIDE: "set aside",
+    "chords": "keys of groups and chords",
+    "schedules": "RedBeat entries",
+    "application_keys": "keys of the applications",
+}
 SKIPPED = {
     rules.PRESENT: "already in the broker",
     rules.FINISHED: "finished since the backup",
@@ -116,6 +121,7 @@ def plan(
         result["files"][result["redis"]] = [REDIS_FILE]
         result["selection"] = {"application": chosen, "only_dead_letters": only_letters, "reschedule": has_lost_tasks("redis")}
         result["selection"]["refusals"] = refusals
+        result["selection"]["applications"] = sorted({*hosts, *manifest.get("applications", {})})
         saved_id, databases = manifest.get("data", {}).get("redis", ""), recorded_places(answers, "redis")
         result["selection"]["lost_databases"] = {number: not is_intact(answers, "redis", saved_id, number) for number in databases}
         for effect in (*REMOVALS, "resumed"):
@@ -198,10 +204,10 @@ def _outcome_lines(results: Sequence[Facts], check: bool) -> Iterator[str]:
 def _redis_lines(loaded: Facts) -> Iterator[str]:
     if overdue := loaded.get("overdue"):
         yield f"{len(overdue)} RedBeat entries were due since the backup, and wait for their next time: {', '.join(overdue[:MOST_SHOWN])}."
-    if (unknown := loaded.get("unknown")) and unknown["count"]:
-        examples = ", ".join(unknown["examples"])
+    if (left_out := loaded.get("left_out")) and left_out["count"]:
+        examples = ", ".join(left_out["examples"])
         yield (
-            f"WARNING: {unknown['count']} keys of unknown meaning were not restored, such as {examples}. "
+            f"Skipped {left_out['count']} keys of the applications, such as {examples}, because no loss of their database is known. "
             "docs/runbooks/SaveAndRestore.md shows how to open the backup by hand."
         )
 
