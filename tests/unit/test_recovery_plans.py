@@ -67,6 +67,26 @@ def test_loss_of_only_the_results_revives_no_countdown_or_pause():
     assert found["selection"]["applications"] == ["shop"]
 
 
+@pytest.mark.parametrize(("live", "has_lost_results"), [({"0": "old"}, True), ({"1": "old"}, False), (None, False)])
+def test_restore_of_rabbitmq_learns_whether_redis_has_lost_the_results(live, has_lost_results):
+    record = {"time": 1, "brokers": {"redis": {"id": "old", "places": ["0", "1"]}}}
+    files = ["shop.jsonl", restore.REDIS_FILE] if live else ["shop.jsonl"]
+
+    found = restore.plan(
+        {"application": None, "dead_letters": False},
+        file="backup",
+        decrypted={"manifest": {"time": 1, "data": {"redis": "old"}}, "files": files},
+        roles={"a": MASTER},
+        answers={"a": {"live": {"redis": live or {}}, "record": record}},
+        groups={"redis": ["a"], "celery_worker": ["a"]},
+        applications=[{"name": "shop", "hosts": ["a"], "queues": []}],
+        on_rabbitmq=[],
+    )
+
+    assert found["jobs"]["a"]["request"]["has_lost_results"] is has_lost_results
+    assert found.get("selection", {}).get("has_lost_results", False) is has_lost_results
+
+
 @pytest.mark.parametrize(("program", "revoked"), [("true", ["one"]), ("false", [])])
 def test_restore_reads_only_a_revoke_that_succeeded(tmp_path, program, revoked):
     audit = {"directory": str(tmp_path), "record": run("revoke") | {"id": "1"}, "application": "shop", "effect": {"revoked": ["one"]}}

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import json
 import time
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -33,6 +32,8 @@ class Selection:
     only_dead_letters: bool = False
     #: Whether countdowns and pauses return. If Redis has not lost its tasks, a missing one was removed on purpose.
     reschedule: bool = True
+    #: Whether the database of the results has lost its data, and with it the counts of chords.
+    has_lost_results: bool = True
     #: Whether each database has lost its data, by its number.
     lost_databases: Mapping[str, bool] = field(default_factory=dict)
     #: The names of the applications in the inventory and in the backup.
@@ -58,6 +59,7 @@ class Selection:
         return rules.Situation(
             taken=taken,
             is_lost=self.reschedule,
+            has_lost_results=self.has_lost_results,
             only_dead_letters=self.only_dead_letters,
             revoked=self.revoked.get(application, ()),
             replayed=self.replayed.get(application, ()),
@@ -188,14 +190,23 @@ class Merge:
             return rules.Saved(kind, is_present=True)
         if entry.is_letter:
             return rules.Saved(kind, entry.ids)
-        state = self._state_since_backup(entry)
+        state = self._state_since_backup(store, entry.task[1])
         content, _ = restored_letters.unpacked(store, entry.message)
+        body = restored_letters.body_of(content)
+        steps = rules.chord_steps(body) if state else []
         headers = restored_letters.headers_of(content)
         is_revoked = revoke_rules.is_revoked(headers, self._revokes_of(store))
-        is_in_chord = is_revoked and rules.may_be_in_chord(headers, restored_letters.body_of(content))
         # A held task has a negative score.
         is_future = kind == rules.SCHEDULED and self._scores_of(store).get(entry.field, 0) > time.time()
-        return rules.Saved(kind, entry.ids, is_revoked=is_revoked, is_in_chord=is_in_chord, is_future=is_future, state=state)
+        return rules.Saved(
+            kind,
+            entry.ids,
+            is_revoked=is_revoked,
+            is_in_chord=rules.may_be_in_chord(headers, body),
+            step_states=[self._state_since_backup(store, step.encode(errors="replace")) for step in steps],
+            is_future=is_future,
+            state=state,
+        )
 
     def _scores_of(self, store: Store) -> dict[int | bytes, float]:
         """Return the scores in a saved store's index. Its database must be selected."""
@@ -205,11 +216,10 @@ class Merge:
         return self._scores[store]
 
     def _revokes_of(self, store: Store) -> dict[str, float]:
-        """Return the Unix times of an application's revokes in the backup, in the target and in the history."""
+        """Return the Unix times of an application's revokes in the backup and in the target."""
         prefix = prefix_of(store.key)
         if prefix not in self._revokes:
-            in_history = self._situations[application_of(store.key)].revoked
-            revokes = self._revokes[prefix] = dict.fromkeys(map(json.dumps, in_history), time.time())
+            revokes = self._revokes[prefix] = {}
             for client in (self._source, self._target):
                 client("SELECT", store.database)
                 found = client("ZRANGE", prefix + layout.REVOKES.encode(), 0, -1, "WITHSCORES")
@@ -218,14 +228,14 @@ class Merge:
                     revokes[revoke] = max(float(score) / revoke_rules.MICROSECONDS, revokes.get(revoke, 0))
         return self._revokes[prefix]
 
-    def _state_since_backup(self, entry: Entry) -> str:
+    def _state_since_backup(self, store: Store, id_: bytes) -> str:
         """Return the state of a task's live result, or '' unless that result is readable and newer than the backup."""
         # Celery 5.4 puts an underscore after the prefix.
-        names = [prefix_of(entry.store.key) + start + RESULT + entry.task[1] for start in (b"", b"_")]
+        names = [prefix_of(store.key) + start + RESULT + id_ for start in (b"", b"_")]
         for database in self._live_databases:
             _, texts = self._target.pipeline([("SELECT", database), ("MGET", *names)])
             for text in filter(None, texts):
-                _, saved, _ = self._source.pipeline([("SELECT", database), ("MGET", *names), ("SELECT", entry.store.database)])
+                _, saved, _ = self._source.pipeline([("SELECT", database), ("MGET", *names), ("SELECT", store.database)])
                 # The backup's time has whole seconds.
                 if text not in saved:
                     return rules.state_since(parsed(text), self._created)

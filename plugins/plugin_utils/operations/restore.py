@@ -12,6 +12,7 @@ from ...module_utils.formats.layout import QUEUE_NAME
 from ...module_utils.formats.plain_layout import queue_of_list
 from ...module_utils.host.text import counted, duration, printable
 from ..commands import command
+from ..model.site import RESULTS_DATABASE
 from .backup import application_hosts, rabbitmq_host
 from .backup_reports import MOST_SHOWN, backup_time, manifest_lines, redis_masters
 from .data_identity import is_intact, recorded_places
@@ -116,6 +117,7 @@ def plan(
     result: dict[str, Any] = {"redis": "", "rabbitmq": "", "jobs": {}, "files": {}, "pauses": {}, "without_history": []}
     result["omitted"] = [] if chosen else [name for name in files if name != REDIS_FILE and name.removesuffix(".jsonl") not in hosts]
     refusals = _refusals(manifest, on_rabbitmq, chosen)
+    has_lost_results = False
     if REDIS_FILE in files and groups.get("redis"):
         result["redis"] = _master(roles)
         result["files"][result["redis"]] = [REDIS_FILE]
@@ -124,6 +126,8 @@ def plan(
         result["selection"]["applications"] = sorted({*hosts, *manifest.get("applications", {})})
         saved_id, databases = manifest.get("data", {}).get("redis", ""), recorded_places(answers, "redis")
         result["selection"]["lost_databases"] = {number: not is_intact(answers, "redis", saved_id, number) for number in databases}
+        has_lost_results = not is_intact(answers, "redis", saved_id, RESULTS_DATABASE)
+        result["selection"]["has_lost_results"] = has_lost_results
         for effect in (*REMOVALS, "resumed"):
             result["selection"][effect] = {name: history.targets(effect, name) for name in hosts}
     elif REDIS_FILE in files:
@@ -150,7 +154,7 @@ def plan(
         if part in files:
             situation = {"taken": taken, "is_lost": has_lost_tasks("rabbitmq", name), "only_dead_letters": only_letters}
             situation |= {effect: history.targets(effect, name) for effect in REMOVALS}
-            jobs.setdefault(first, {"application": name})["request"] = {"situation": situation}
+            jobs.setdefault(first, {"application": name})["request"] = {"situation": situation, "has_lost_results": has_lost_results}
             result["files"].setdefault(first, []).append(part)
             result["rabbitmq"] = rabbitmq_host(answers)
             if groups.get("rabbitmq") and not result["rabbitmq"]:

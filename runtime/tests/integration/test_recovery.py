@@ -57,6 +57,29 @@ from celery_platform.worker import app
 for name, options in {"c": {}, "a": {"compression": "gzip"}, "b": {"retries": 2}, "é": {}}.items():
     app.send_task("note", (name,), task_id=name, **options)
 """
+CHORDS = """
+import os, time
+from celery import Celery
+app = Celery("shop")
+
+@app.task(name="part")
+def part(*names):
+    open(f"started-{names[-1]}", "w").close()
+    while names[-1] == "slow" and not os.path.exists("go"):
+        time.sleep(0.05)
+    return names[-1]
+
+@app.task(name="total")
+def total(results):
+    with open("ran", "a") as file:
+        file.write(" ".join(results) + "\\n")
+"""
+SEND_CHORD = """
+from celery import chord
+from celery_platform.worker import app
+quick, slow, last = (app.signature("part", (name,)).set(task_id=name) for name in ("quick", "slow", "last"))
+chord([quick, {member}])(app.signature("total"))
+"""
 
 
 def restore(site: Site, lines: str, *options: str, present: Any = (), **situation: Any) -> tuple[dict[str, int], dict[str, int]]:
@@ -131,6 +154,39 @@ def test_tasks_of_a_redis_backup_run_in_order_and_outlast_the_maximum(site: Site
             assert len(letters(site, "--reason=restored")) == 4
             cli(site, "dead-letters", "replay", "--all", "--reason=restored", "--yes")
             wait_for("the replayed tasks", lambda: ran.exists() and ran.read_text() == "c0 a0 b2 é0 ")
+
+
+@pytest.mark.needs("root")
+@pytest.mark.parametrize(("member", "last"), [("slow", "slow"), ("slow | last", "last")])
+def test_chord_whose_last_task_ended_before_the_restore_runs_its_body_once(site: Site, tmp_path: Path, member: str, last: str) -> None:
+    with Servers(tmp_path) as servers:
+        port, ran = servers.redis(requirepass="secret"), Path(site.folder, "ran")
+        server = {"address": "127.0.0.1", "port": port, "service": "", "user": "redis", "passwords": ["secret"], "tls": {}}
+        site.write(CHORDS)
+        site.set(broker_url=f"redis://127.0.0.1:{port}/0", result_backend=f"redis://127.0.0.1:{port}/1", key_prefix="shop:")
+        site.secret(broker_password="secret", result_backend_password="secret")
+        client = redis.Redis(port=port, password="secret")
+        with site.worker("--concurrency=2"):
+            site.run("python", "-c", SEND_CHORD.format(member=member))
+            wait_for("the slow task", Path(site.folder, "started-slow").exists, why=site.log)
+            wait_for("the quick task", lambda: client.hlen("shop:unacked") == 1 and "[quick] succeeded" in site.log(), why=site.log)
+            client.save()
+            backup = Path(client.config_get("dir")["dir"], client.config_get("dbfilename")["dbfilename"]).rename(tmp_path / "backup.rdb")
+            client.flushall()
+            Path(site.folder, "go").touch()
+            wait_for("the last task", lambda: f"[{last}] succeeded" in site.log(), why=site.log)
+
+            # The second round finds the chord ended.
+            for runs in (2, 3):
+                redis_load.work(server, str(backup))
+                (letter,) = letters(site)
+                assert (letter["id"], letter["reason"]) == ("slow", "restored")
+                assert "A chord may wait" in letter["error"]
+                cli(site, "dead-letters", "replay", "slow")
+                wait_for("the replay", lambda runs=runs: site.log().count(f"[{last}] succeeded") == runs, why=site.log)
+                wait_for("the body", lambda: ran.exists() and not client.exists("shop:unacked"), why=site.log)
+
+        assert ran.read_text() == f"quick {last}\n"
 
 
 def test_running_worker_learns_the_restored_revokes(site: Site, restricted_rabbitmq: str) -> None:

@@ -2,10 +2,11 @@
 
 import pytest
 
-from celery_platform._core.recovery_rules import Saved, Situation, decide, may_be_in_chord, state_since
+from celery_platform._core.recovery_rules import Saved, Situation, chord_steps, decide, may_be_in_chord, state_since
 
 INTACT, ONLY_LETTERS = {"is_lost": False}, {"only_dead_letters": True}
 REPLAYED, PURGED = {"replayed": ["id"]}, {"purged": ["id"]}
+NO_RESULTS, FINISHED_MEMBER = {"has_lost_results": True}, {"is_in_chord": True, "state": "SUCCESS"}
 
 
 @pytest.mark.parametrize(
@@ -16,7 +17,23 @@ REPLAYED, PURGED = {"replayed": ["id"]}, {"purged": ["id"]}
         ("queued", {"is_present": True}, {}, "present"),
         ("queued", {"is_revoked": True}, {}, "revoked"),
         ("queued", {"is_revoked": True, "is_in_chord": True}, {}, "restored"),
-        ("queued", {"is_revoked": True, "is_in_chord": True}, {"revoked": ["id"]}, "revoked"),
+        ("queued", {"is_revoked": True, "is_in_chord": True}, {"revoked": ["id"]}, "restored"),
+        ("queued", {"is_in_chord": True}, {"revoked": ["id"]}, "revoked"),
+        ("queued", {}, {"revoked": ["id"]}, "revoked"),
+        ("queued", FINISHED_MEMBER, {}, "finished"),
+        ("queued", FINISHED_MEMBER, INTACT, "finished"),
+        ("queued", FINISHED_MEMBER, NO_RESULTS, "restored"),
+        ("queued", FINISHED_MEMBER, NO_RESULTS | INTACT, "restored"),
+        ("queued", FINISHED_MEMBER, NO_RESULTS | PURGED, "purged"),
+        ("queued", FINISHED_MEMBER | {"is_present": True}, NO_RESULTS, "present"),
+        ("queued", FINISHED_MEMBER | {"state": "FAILURE"}, NO_RESULTS | INTACT, "restored"),
+        ("queued", FINISHED_MEMBER | {"state": "REVOKED", "is_revoked": True}, NO_RESULTS, "restored"),
+        ("queued", FINISHED_MEMBER | {"step_states": [""]}, {}, "restored"),
+        ("queued", FINISHED_MEMBER | {"step_states": [""]}, INTACT, "finished"),
+        ("queued", FINISHED_MEMBER | {"step_states": ["SUCCESS"]}, {}, "finished"),
+        ("queued", {"is_in_chord": True}, NO_RESULTS | INTACT | REPLAYED, "restored"),
+        ("queued", {"state": "SUCCESS"}, NO_RESULTS, "finished"),
+        ("scheduled", {"is_in_chord": True, "is_future": True}, NO_RESULTS, "scheduled"),
         ("queued", {"is_revoked": True, "is_in_chord": True, "state": "REVOKED"}, {}, "finished"),
         ("scheduled", {"is_revoked": True, "is_in_chord": True, "is_future": True}, {}, "restored"),
         ("queued", {"state": "SUCCESS"}, {}, "finished"),
@@ -97,3 +114,15 @@ def test_only_a_result_since_the_backup_counts(result, state):
 )
 def test_body_shows_whether_a_chord_waits_for_a_task(headers, body, expected):
     assert may_be_in_chord(headers, body) == expected
+
+
+@pytest.mark.parametrize(
+    ("body", "steps"),
+    [
+        (b'[[], {}, {"chain": [{"options": {"chord": {"task": "total"}, "task_id": "c"}}, {"options": {"task_id": "b"}}]}]', ["c"]),
+        (b'[[], {}, {"chord": {"task": "total"}, "chain": null}]', []),
+        (b"\x02ciphertext", []),
+    ],
+)
+def test_body_names_the_later_steps_that_a_chord_counts(body, steps):
+    assert chord_steps(body) == steps

@@ -52,8 +52,8 @@ def restore(app, revokes, monkeypatch):
     return run
 
 
-def task(id="id", queue="default", chord=None, **headers):
-    body = json.dumps([[], {}, {"chord": chord}]).encode()
+def task(id="id", queue="default", chord=None, chain=None, **headers):
+    body = json.dumps([[], {}, {"chord": chord, "chain": chain}]).encode()
     message = amqp.Message(body, content_type="application/json", application_headers={"id": id, "task": "job", **headers})
     properties = base64.b64encode(message._serialize_properties()).decode()
     return rules.line(rules.QUEUED, queue=queue, properties=properties, body=base64.b64encode(message.body).decode())
@@ -87,6 +87,25 @@ def test_only_a_result_since_the_backup_skips_a_task(app, restore, zone, backup_
 )
 def test_decisions(restore, lines, facts, decisions):
     assert restore(lines, **facts)[0] == decisions
+
+
+@pytest.mark.parametrize(("has_lost_results", "decision"), [(True, "restored"), (False, "finished")])
+def test_finished_task_of_a_chord_returns_if_the_counts_were_lost(app, restore, has_lost_results, decision):
+    app.backend.mark_as_done("id", None)
+
+    decisions, letters = restore([task(chord={"task": "total"})], is_lost=False, has_lost_results=has_lost_results)
+
+    assert decisions == {decision: 1}
+    assert ["A chord may wait" in letter.message for letter in letters].count(True) == decisions["restored"]
+
+
+def test_finished_step_returns_until_the_step_that_its_chord_counts_has_finished(app, restore):
+    lines = [task(chain=[{"options": {"chord": {"task": "total"}, "task_id": "last"}}])]
+
+    app.backend.mark_as_done("id", None)
+    assert restore(lines)[0] == {"restored": 1}
+    app.backend.mark_as_done("last", None)
+    assert restore(lines)[0] == {"finished": 1}
 
 
 def test_only_a_real_restore_stores_tasks_and_revokes(restore, revokes):

@@ -34,9 +34,12 @@ SKIPPED = (PRESENT, FINISHED, REVOKED, REPLAYED, PURGED)
 DOUBTFUL_HEADER = "celery_platform_restored"
 #: The exception and the error message of a dead letter with the reason RESTORED.
 RESTORED_EXCEPTION, RESTORED_MESSAGE = "Restored", "The task was in a backup, and may have run since"
+#: The end of that message for a task in a chord.
+CHORD_MESSAGE = ". A chord may wait for its replay, even if it has run"
 #: Seconds between the failure times of consecutive restored tasks. Dead letters are listed and replayed in the order of these times.
 ORDER_STEP = 1e-6
 FINAL_STATES = ("SUCCESS", "FAILURE", "REVOKED")
+_MALFORMED = (AttributeError, LookupError, TypeError, ValueError, RecursionError)
 
 
 @dataclass(frozen=True)
@@ -47,6 +50,8 @@ class Situation:
     taken: float = 0
     #: Whether the broker has lost its data. Otherwise, a missing item has run or was removed.
     is_lost: bool = True
+    #: Whether Redis has lost the results, and with them the counts of chords.
+    has_lost_results: bool = False
     #: Whether the operator wants only dead letters, including the purged ones.
     only_dead_letters: bool = False
     #: The IDs in the history of operations since the backup.
@@ -70,10 +75,12 @@ class Saved:
     ids: Collection[str] = ()
     #: Whether the broker has it now, in any place.
     is_present: bool = False
-    #: Whether a revoke in the backup, the broker or the history stops it.
+    #: Whether a revoke in the backup or the broker stops it, so that a worker would discard it.
     is_revoked: bool = False
-    #: Whether a chord may wait for it. This matters only if it is revoked.
+    #: Whether a chord may wait for it, or for a later step of its chain.
     is_in_chord: bool = False
+    #: The `state` of each of its `chord_steps`. This matters only if it has a state itself.
+    step_states: Collection[str] = ()
     #: Whether it is a countdown that is not yet due.
     is_future: bool = False
     #: Whether the place from which it was saved still exists.
@@ -88,8 +95,11 @@ def decide(saved: Saved, situation: Situation) -> str:
         return PRESENT
     if saved.kind == DEAD_LETTERS:
         return _decide_letter(saved, situation)
-    if saved.is_revoked and not _ends_a_chord(saved, situation):
+    is_revoked = saved.is_revoked or _is_listed(saved, situation.revoked)
+    if is_revoked and not _ends_a_chord(saved):
         return REVOKED
+    if _chord_may_need(saved, situation):
+        return PURGED if _removal(saved, situation) == PURGED else RESTORED
     if _has_finished(saved, situation):
         return FINISHED
     is_still_scheduled = saved.is_future and situation.is_lost
@@ -117,9 +127,21 @@ def _has_finished(saved: Saved, situation: Situation) -> bool:
     return saved.state in FINAL_STATES
 
 
-def _ends_a_chord(saved: Saved, situation: Situation) -> bool:
+def _ends_a_chord(saved: Saved) -> bool:
     """Return whether a worker must discard a revoked task, so that its chord fails. Workers do not know the revokes of the history."""
-    return saved.is_in_chord and not _is_listed(saved, situation.revoked)
+    return saved.is_in_chord and saved.is_revoked
+
+
+def _chord_may_need(saved: Saved, situation: Situation) -> bool:
+    """Return whether a task has run since the backup, but its chord may end only if it runs again. A chord counts each task once."""
+    has_run = saved.state in FINAL_STATES or _is_listed(saved, situation.replayed)
+    if not (saved.is_in_chord and has_run):
+        return False
+    if situation.has_lost_results:
+        # A task that ends while the chord's size is missing cannot send the body.
+        return True
+    # The task has sent the next step of its chain, which is not in the backup.
+    return situation.is_lost and any(state not in FINAL_STATES for state in saved.step_states)
 
 
 def _decide_letter(saved: Saved, situation: Situation) -> str:
@@ -163,10 +185,30 @@ def may_be_in_chord(headers: Mapping[str, Any], body: bytes) -> bool:
     """Return whether a chord may wait for a task or for a later step of its chain. Unless the body is JSON, any group may be a chord."""
     try:
         _, _, canvas = json.loads(body)
-        steps = canvas.get("chain") or ()
-        return bool(canvas["chord"]) or any(step["options"].get("chord") for step in steps)
-    except (AttributeError, LookupError, TypeError, ValueError, RecursionError):
+        return bool(canvas["chord"] or _counted_steps(canvas))
+    except _MALFORMED:
         return bool(headers.get("group"))
+
+
+def chord_steps(body: bytes) -> list[str]:
+    """Return the IDs of the later steps of a task's chain that a chord counts. The list is empty unless the body is JSON."""
+    try:
+        _, _, canvas = json.loads(body)
+        return _counted_steps(canvas)
+    except _MALFORMED:
+        return []
+
+
+def _counted_steps(canvas: Mapping[str, Any]) -> list[str]:
+    options = [step["options"] for step in canvas.get("chain") or ()]
+    return [str(step.get("task_id")) for step in options if step.get("chord")]
+
+
+def restored_message(headers: Mapping[str, Any], body: bytes) -> str:
+    """Return the error message of a task's dead letter with the reason RESTORED."""
+    if may_be_in_chord(headers, body):
+        return RESTORED_MESSAGE + CHORD_MESSAGE
+    return RESTORED_MESSAGE
 
 
 def restored_key(id_: str, failed: float) -> str:

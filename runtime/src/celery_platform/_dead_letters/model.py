@@ -22,7 +22,7 @@ from celery_platform._core import layout
 from celery_platform._core.constants import DEAD_LETTERS
 from celery_platform._core.messages import BROKER_HISTORY, MALFORMED_ERRORS, MAX_NUMBER, is_plain, storable
 from celery_platform._core.outcomes import CHORD_INCOMPLETE, EXPECTED, FAILED, REJECTED, RESULT_NOT_STORED, TIME_LIMIT, WORKER_LOST
-from celery_platform._core.recovery_rules import DOUBTFUL_HEADER, RESTORED, RESTORED_EXCEPTION, RESTORED_MESSAGE, restored_key
+from celery_platform._core.recovery_rules import DOUBTFUL_HEADER, RESTORED, RESTORED_EXCEPTION, restored_key, restored_message
 from celery_platform._core.revoke_rules import CREATED_HEADER
 
 if TYPE_CHECKING:
@@ -240,7 +240,7 @@ def restored_letter(original: Original, failed: float) -> DeadLetter:
         reason=RESTORED,
         original=original,
         exception=RESTORED_EXCEPTION,
-        message=RESTORED_MESSAGE,
+        message=restored_message(original.headers, original.body),
         traceback=None,
         runs=0,
         retries=original.retries,

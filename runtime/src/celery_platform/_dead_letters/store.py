@@ -18,7 +18,7 @@ from celery_platform._brokers.routing import DIRECT_SUFFIX
 from celery_platform._core.layout import OUTCOMES
 from celery_platform._core.messages import MAX_ERROR_LENGTH, MAX_TRACEBACK_LENGTH, shortened, storable, validate_fields
 from celery_platform._core.outcomes import CHORD_INCOMPLETE
-from celery_platform._core.recovery_rules import RESTORED, RESTORED_MESSAGE
+from celery_platform._core.recovery_rules import RESTORED, restored_message
 from celery_platform._dead_letters.model import (
     LETTER_SCHEMA,
     ORIGINAL_SCHEMA,
@@ -157,11 +157,11 @@ class DocumentStore:
         except Exception as error:
             # The encryption key may be missing, for example. The message can still be replayed.
             fields |= {"message": f"cannot be decoded: {type(error).__name__}", "traceback": None}
+        validate_fields(vars(original), ORIGINAL_SCHEMA)
         if fields.get("reason") == RESTORED:
             # A restore of Redis writes the document without the application's serializer and keys.
-            fields["message"] = RESTORED_MESSAGE
+            fields["message"] = restored_message(original.headers, original.body)
         validate_fields(fields, LETTER_SCHEMA)
-        validate_fields(vars(original), ORIGINAL_SCHEMA)
         # Raises for times that cannot be displayed.
         _ = datetime.fromtimestamp(fields["received"], UTC), datetime.fromtimestamp(fields["failed"], UTC)
         return DeadLetter(original=original, **fields)

@@ -94,7 +94,7 @@ class Restore:
         #: Numbers by decision.
         self.added: Counter[str] = Counter()
         self.skipped: Counter[str] = Counter()
-        self._revokes = stored_revokes(app, settings) | dict.fromkeys(map(encode, situation.revoked), time.time())
+        self._revokes = stored_revokes(app, settings)
         self._new_revokes: Revokes = {}
         #: The live tasks and dead letters by ID. Several messages can have one ID, so each stands for one saved message.
         self._live = Counter(present)
@@ -168,17 +168,19 @@ class Restore:
         return rules.decide(saved, self._situation)
 
     def _decide_task(self, original: Original, kind: str) -> str:
-        has_revoke = is_revoked(original.headers, self._revokes, encode)
+        state = self._state(original.id)
+        steps = rules.chord_steps(original.body) if state else []
         saved = rules.Saved(
             kind,
             (original.id,),
             is_present=self._is_saved_twice(original) or rules.pair(self._live, original.id),
-            is_revoked=has_revoke,
-            is_in_chord=has_revoke and rules.may_be_in_chord(original.headers, original.body),
+            is_revoked=is_revoked(original.headers, self._revokes, encode),
+            is_in_chord=rules.may_be_in_chord(original.headers, original.body),
+            step_states=[self._state(step) for step in steps],
             is_future=rules.due_time(original.headers) > time.time(),
             # Only a restore of version 0.10.0 set tasks aside in RabbitMQ, because they may have run.
             has_place=kind != rules.SET_ASIDE and original.queue in self._app.amqp.queues,
-            state=self._state(original.id),
+            state=state,
         )
         return rules.decide(saved, self._situation)
 

@@ -33,13 +33,15 @@ def save() -> None:
 def load(dry_run: bool) -> None:
     """Read a request and then the lines of a backup from standard input, and add their data to the broker.
 
-    The request has the fields of the `situation`, and the IDs that are `present` in RabbitMQ's queues.
+    The request has the fields of the `situation`, and the IDs that are `present` in RabbitMQ's queues. `has_lost_results` is separate,
+    because a release of version 0.11.0 refuses a situation with that field.
     """
     from celery_platform._operations.recovery import Restore
 
     request = json.loads(sys.stdin.readline())
+    situation = Situation(**request["situation"], has_lost_results=request.get("has_lost_results", False))
     with open_deployment() as (app, store):
-        restoring = Restore(app, store, read_settings(), Situation(**request["situation"]), request["present"])
+        restoring = Restore(app, store, read_settings(), situation, request["present"])
         restoring.run(sys.stdin, dry_run)
     print_answer({"added": restoring.added, "omitted": restoring.skipped})
 
