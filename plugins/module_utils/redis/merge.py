@@ -47,7 +47,14 @@ class Selection:
 
     def includes(self, key: bytes, kind: str = "") -> bool:
         """Return whether a key, which may be a store of this kind, is selected."""
-        return self.application in ("", application_of(key)) and (kind == rules.DEAD_LETTERS or not self.only_dead_letters)
+        if self.only_dead_letters and kind != rules.DEAD_LETTERS:
+            return False
+        if self.application in ("", application_of(key)):
+            return True
+        # A restore of the only application ends the loss, so no later restore could return its sessions, which have another prefix.
+        if kind or list(self.applications) != [self.application]:
+            return False
+        return restored_keys.kind_of(key, self.applications) == restored_keys.APPLICATION_KEYS
 
     def has_lost(self, database: int) -> bool:
         """Return whether a database has lost its data. A database that is not listed is lost only with the whole server."""

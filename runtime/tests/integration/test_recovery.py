@@ -82,8 +82,10 @@ chord([quick, {member}])(app.signature("total"))
 """
 
 
-def restore(site: Site, lines: str, *options: str, present: Any = (), **situation: Any) -> tuple[dict[str, int], dict[str, int]]:
-    request = json.dumps({"situation": situation, "present": present})
+def restore(
+    site: Site, lines: str, *options: str, present: Any = (), has_lost_results: bool = False, **situation: Any
+) -> tuple[dict[str, int], dict[str, int]]:
+    request = json.dumps({"situation": situation, "present": present, "has_lost_results": has_lost_results})
     output = cli(site, "recovery", "load", *options, input=f"{request}\n{lines}").stdout
     answer = json.loads(output.splitlines()[-1])["celery-platform"]
     return answer["added"], answer["omitted"]
@@ -187,6 +189,34 @@ def test_chord_whose_last_task_ended_before_the_restore_runs_its_body_once(site:
                 wait_for("the body", lambda: ran.exists() and not client.exists("shop:unacked"), why=site.log)
 
         assert ran.read_text() == f"quick {last}\n"
+
+
+@pytest.mark.needs("root")
+def test_chord_on_rabbitmq_ends_after_a_loss_of_the_results(site: Site, restricted_rabbitmq: str, rabbit: Rabbit, tmp_path: Path) -> None:
+    with Servers(tmp_path) as servers:
+        port, ran = servers.redis(requirepass="secret"), Path(site.folder, "ran")
+        server = {"address": "127.0.0.1", "port": port, "service": "", "user": "redis", "passwords": ["secret"], "tls": {}}
+        site.write(CHORDS)
+        site.set(result_backend=f"redis://127.0.0.1:{port}/1", key_prefix="shop:")
+        site.secret(result_backend_password="secret")
+        client = redis.Redis(port=port, password="secret")
+        site.run("python", "-c", SEND_CHORD.format(member="slow"))
+        (queue,) = (row["name"] for row in json.loads(cli(site, "backlog", "totals", "--json").stdout)["queues"])
+        lines = "".join(task.line for task in rabbitmq_tasks.read(rabbit, restricted_rabbitmq.rpartition("/")[2], [queue], []))
+        client.save()
+        backup = Path(client.config_get("dir")["dir"], client.config_get("dbfilename")["dbfilename"]).rename(tmp_path / "backup.rdb")
+        client.flushall()
+        Path(site.folder, "go").touch()
+        with site.worker("--concurrency=1"):
+            wait_for("the header", lambda: site.log().count("] succeeded") == 2, why=site.log)
+            redis_load.work(server, str(backup))
+            assert not ran.exists()
+
+            assert restore(site, lines, is_lost=False, has_lost_results=True) == ({"restored": 2}, {})
+            cli(site, "dead-letters", "replay", "--all", "--reason=restored", "--yes")
+            wait_for("the replays and the body", lambda: site.log().count("] succeeded") == 5, why=site.log)
+
+        assert ran.read_text() == "quick slow\n"
 
 
 def test_running_worker_learns_the_restored_revokes(site: Site, restricted_rabbitmq: str) -> None:
