@@ -20,7 +20,7 @@ def test_task_is_saved_with_its_own_queue(name, routing_key, place):
     assert rabbitmq_tasks._place(name, routing_key) == place
 
 
-def test_beat_does_not_repeat_an_entry_that_has_been_due_since_the_backup(monkeypatch):
+def test_beat_gets_the_last_run_of_an_entry_that_has_been_due_since_the_backup(monkeypatch):
     written = []
 
     def output(*_, stdin):
@@ -32,4 +32,4 @@ def test_beat_does_not_repeat_an_entry_that_has_been_due_since_the_backup(monkey
 
     application.continue_schedule("shop", {"hourly": [100, time.time() - 3600], "monthly": [200, time.time() + 3600]})
 
-    assert written == [{"monthly": 200}]
+    assert written == [{"hourly": 100, "monthly": 200}]

@@ -7,7 +7,6 @@ import os
 import shutil
 import subprocess
 import tempfile
-import time
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
@@ -96,8 +95,8 @@ def pause(application: str, queue: str, details: Mapping[str, Any]) -> None:
 
 
 def continue_schedule(application: str, runs: Mapping[str, Sequence[float]]) -> None:
-    """Give beat the last runs of the entries that have not been due since. Any other would run again at once. Raises ScriptError."""
-    if times := {name: last for name, (last, following) in runs.items() if following > time.time()}:
+    """Give beat the saved last runs, so that it sends an entry that has been due since once, as after an outage. Raises ScriptError."""
+    if times := {name: last for name, (last, _) in runs.items()}:
         with tempfile.TemporaryFile() as stdin:
             stdin.write(json.dumps(times).encode())
             stdin.seek(0)
