@@ -140,7 +140,7 @@ class Merge:
         self.skipped: Counter[str] = Counter()
         #: The queues whose pause is copied, by application.
         self.pauses: dict[str, list[str]] = {}
-        #: The names of the RedBeat entries that skip a run, and the applications' keys that are missing from an intact database.
+        #: The names of the RedBeat entries that are overdue, and the applications' keys that are missing from an intact database.
         self.overdue: list[str] = []
         self.left_out: list[str] = []
         #: The decision for each task that is added.

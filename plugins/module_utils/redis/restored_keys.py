@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
@@ -12,7 +11,7 @@ from itertools import compress, islice
 from ..formats import layout
 from .batches import MOST_REPLIES, Command, Write, read_all
 from .client import Client
-from .contents import OWN_PREFIX, application_of, parsed, prefix_of
+from .contents import OWN_PREFIX, application_of, prefix_of
 
 RESULTS, CHORDS, REVOKES, PAUSES, SCHEDULES = "results", "chords", "revokes", "pauses", "schedules"
 #: The keys that are never copied, and the keys that the applications have written for their own purposes, such as sessions.
@@ -138,7 +137,7 @@ class Keys:
     def entries(self, due_times: bytes, overdue: list[str]) -> Iterator[Write]:
         """Yield a write for each missing RedBeat entry.
 
-        An entry that has been due since the backup may have run, so it waits for its next time. Its name is added to `overdue`.
+        Beat sends an entry that has been due since the backup once, as after an outage. Its name is added to `overdue`.
         """
         prefix, now = prefix_of(due_times), datetime.now(UTC)
         static = set(self._source("SMEMBERS", prefix + STATIC_NAMES))
@@ -154,15 +153,5 @@ class Keys:
                     write.append(("SADD", prefix + STATIC_NAMES, name))
                 # An entry with a negative score has ended.
                 if 0 <= float(score) <= now.timestamp():
-                    write.append(("HSET", key, "meta", _with_last_run(self._source("HGET", key, "meta"), now)))
                     overdue.append(name.decode(errors="replace"))
                 yield write
-
-
-def _with_last_run(meta: bytes | None, moment: datetime) -> str:
-    """Return the field `meta` of an entry with another last run, which is a time in UTC (redbeat/decoder.py)."""
-    fields = {name: getattr(moment, name) for name in ("year", "month", "day", "hour", "minute", "second")}
-    saved = parsed(meta)
-    if not isinstance(saved, dict):
-        saved = {}
-    return json.dumps(saved | {"last_run_at": {"__type__": "datetime", "timezone": "UTC", **fields}})

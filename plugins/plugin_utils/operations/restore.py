@@ -207,7 +207,7 @@ def _outcome_lines(results: Sequence[Facts], check: bool) -> Iterator[str]:
 
 def _redis_lines(loaded: Facts) -> Iterator[str]:
     if overdue := loaded.get("overdue"):
-        yield f"{len(overdue)} RedBeat entries were due since the backup, and wait for their next time: {', '.join(overdue[:MOST_SHOWN])}."
+        yield f"{len(overdue)} RedBeat entries were due since the backup, and run once now: {', '.join(overdue[:MOST_SHOWN])}."
     if (left_out := loaded.get("left_out")) and left_out["count"]:
         examples = ", ".join(left_out["examples"])
         yield (
