@@ -265,6 +265,9 @@ def _recover(request: Request) -> int:
         selection, arguments = _split_selection(request.arguments)
         if not selection.runs:
             return _single(request)
+        if request.check:
+            # The rehearsal changes nothing that a list of tasks could show.
+            return _single(replace(request, environment={**request.environment, "CELERY_STACK_PREVIEW": "yes"}))
         quiet = {"CELERY_STACK_SUMMARY": "failure"} if request.as_json else {}
         # The source that the inventory names may not be the one to deploy, so the lab's own checks must not read it.
         lab = replace(request, operation=OPERATIONS["lab-hosts"], values={"site_keep_release": True}, arguments=arguments)
