@@ -127,6 +127,7 @@ def lose_everything(controller, folder):
     controller.folder = folder
 
 
+@pytest.mark.promise("All hosts and the controller are lost")
 @pytest.mark.parametrize("layout", LAYOUTS)
 def test_one_command_recovers_from_the_loss_of_all_hosts(controller, tmp_path, layout):
     create_project(controller, layout)
