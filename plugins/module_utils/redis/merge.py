@@ -56,10 +56,14 @@ class Selection:
             return False
         return restored_keys.kind_of(key, self.applications) == restored_keys.APPLICATION_KEYS
 
-    def has_lost(self, database: int) -> bool:
+    def has_lost(self, database: int, is_empty: bool) -> bool:
         """Return whether a database has lost its data. A database that is not listed is lost only with the whole server."""
-        is_server_lost = self.reschedule and all(self.lost_databases.values())
-        return self.lost_databases.get(str(database), is_server_lost)
+        if str(database) in self.lost_databases:
+            return self.lost_databases[str(database)]
+        if not (self.reschedule and all(self.lost_databases.values())):
+            return False
+        # FLUSHDB explains the loss of a single database as well as a lost server does.
+        return database == 0 or len(self.lost_databases) > 1 or is_empty
 
     def situation(self, application: str, taken: float) -> rules.Situation:
         """Return what is known about an application since a backup of this Unix time."""
@@ -321,8 +325,9 @@ class Merge:
         if not self._selection.reschedule:
             found[restored_keys.PAUSES] = set()
         # RedBeat's entries are in the database of the results if there is one, which can be lost without the tasks.
-        if not self._selection.has_lost(database):
+        if not self._selection.lost_databases.get(str(database), self._selection.reschedule):
             found[restored_keys.SCHEDULES] = set()
+        if not self._selection.has_lost(database, is_empty=database not in self._live_databases):
             self.left_out += map(_text, application_keys)
             application_keys = []
         schedules = found[restored_keys.SCHEDULES]
