@@ -17,7 +17,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
 from ..formats import layout
-from ..formats.plain_layout import CONTROL_QUEUE, SEPARATOR, queue_of_list, task_name
+from ..formats.plain_layout import CONTROL_QUEUE, queue_of_list, task_name
 from . import paging
 from .client import Client
 
@@ -158,7 +158,7 @@ def _queues_in(client: Client, store: Store) -> Counter[str]:
     client("SELECT", store.database)
     name = store.key.removeprefix(prefix_of(store.key)).decode(errors="replace")
     if store.kind == "queued":
-        return Counter({name.partition(SEPARATOR)[0]: client("LLEN", store.key)})
+        return Counter({name.partition(layout.SEPARATOR)[0]: client("LLEN", store.key)})
     if store.kind == "scheduled":
         return Counter({name.removeprefix(layout.tasks_key("")): client("HLEN", store.key)})
     if store.kind == "unacknowledged":
