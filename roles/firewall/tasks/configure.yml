@@ -1,7 +1,7 @@
 ---
 - name: Check that a new connection succeeds, and keep the rules
   ansible.builtin.include_tasks: keep.yml
-  when: __firewall_tried.changed
+  when: __firewall_tried.changed  # noqa: no-handler
 
 - name: Configure the rules to load at boot
   ansible.builtin.systemd_service:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import secrets
 import shutil
 import subprocess
 import sys
@@ -31,19 +32,14 @@ def record(self):
     with open(os.path.expanduser("~/runs"), "a") as file:
         print(self.request.id, VERSION, os.environ.get("TOKEN"), file=file)
 """
+VAULT = "celery-stack/inventory/group_vars/all/vault.yml"
 THREE = ["app1", "data2", "data3"]
-#: The groups beside those of the project's one host, and the variables that they need.
+#: The groups beside those of the project's one host, and the secrets that they need.
 LAYOUTS = {
-    "redis": ({}, {}),
+    "redis": ({}, []),
     "rabbitmq": (
         {"lab": {host: {"lab_host_number": number} for number, host in enumerate(THREE, 11)}, "rabbitmq": THREE, "pki": THREE},
-        {
-            "celery_broker": "rabbitmq",
-            "rabbitmq_cookie": "{{ vault_rabbitmq_cookie }}",
-            "rabbitmq_administrator_password": "{{ vault_rabbitmq_administrator_password }}",
-            "celery_app_rabbitmq_password": "{{ vault_celery_app_rabbitmq_password }}",
-            "pki_ca_passphrase": "{{ vault_pki_ca_passphrase }}",
-        },
+        ["rabbitmq_cookie", "rabbitmq_administrator_password", "celery_app_rabbitmq_password", "pki_ca_passphrase"],
     ),
 }
 
@@ -109,12 +105,14 @@ def create_project(controller, layout):
     (controller.folder / "requirements.txt").write_text("celery==5.7.0\n")
     # Without the hosts' Python on this machine, `init` writes the project but does not call it ready.
     controller.run("git init --quiet; celery-stack init --lab; test -d celery-stack")
-    groups, variables = LAYOUTS[layout]
+    groups, names = LAYOUTS[layout]
     hosts = controller.folder / "celery-stack/inventory/hosts.yml"
     children = yaml.safe_load(hosts.read_text())["all"]["children"]
     children |= {name: {"hosts": dict(members) if name == "lab" else dict.fromkeys(members)} for name, members in groups.items()}
     hosts.write_text(yaml.safe_dump({"all": {"children": children}}))
-    controller.set(**variables)
+    controller.set(celery_broker=layout, **{name: f"{{{{ vault_{name} }}}}" for name in names})
+    with (controller.folder / VAULT).open("a") as vault:
+        vault.writelines(f"vault_{name}: x{secrets.token_hex(20)}\n" for name in names)
     controller.commit()
 
 
@@ -122,7 +120,7 @@ def lose_everything(controller, folder):
     """Remove the hosts, and continue in a new clone with only the vault and the backups of the old one."""
     controller.run(f"celery-stack destroy --yes && git clone --quiet . {folder}")
     shutil.copytree(controller.folder / "celery-stack/backups", folder / "celery-stack/backups")
-    shutil.copy(controller.folder / "celery-stack/inventory/group_vars/all/vault.yml", folder / "celery-stack/inventory/group_vars/all")
+    shutil.copy(controller.folder / VAULT, folder / VAULT)
     shutil.rmtree(controller.folder)
     controller.folder = folder
 
@@ -143,6 +141,8 @@ def test_one_command_recovers_from_the_loss_of_all_hosts(controller, tmp_path, l
     controller.send("countdown", 3, "'tasks.record', task_id=id, countdown=86400")
     wait_for("the first tasks", lambda: controller.runs().total() == 5, seconds=60, every=1)
     controller.run("celery-stack backup")
+    if layout == "rabbitmq":
+        controller.run("celery-stack rotate --secrets vault_celery_app_rabbitmq_password")
     (controller.folder / "tasks.py").write_text(APPLICATION.replace("VERSION = 1", "VERSION = 2"))
     controller.commit()
     assert "are at hand" in controller.run("celery-stack recover --check")
