@@ -44,6 +44,8 @@
 
     - name: Create the audit record
       celery_platform.stack.audit_record:
+      # The lock of a recovery has recorded the run.
+      when: __recover is not defined
 
     # A deploy refuses to remove a key that a kept backup needs.
     - name: Read which encryption keys the data needs

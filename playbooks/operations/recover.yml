@@ -53,6 +53,12 @@
     - name: Remove the decrypted backup from the controller
       ansible.builtin.import_tasks: tasks/close_backup.yml
 
+    - name: Read the history
+      celery_platform.stack._data_identity:
+        directory: "{{ __lock_directory | default('') }}"
+        history: true
+      register: __recover_history
+
     - name: Read the application's source
       ansible.builtin.set_fact:
         __recover_source: "{{ celery_app_source | default('') }}"
@@ -68,8 +74,10 @@
           decrypted: "{{ __restore_decrypted }}"
           applications: "{{ __site.applications }}"
           workers: "{{ (groups['celery_worker'] | default([]) + groups['celery_beat'] | default([])) | unique }}"
+          recorded: "{{ __redis.backup_catalog.recorded }}"
+          now: "{{ now().timestamp() }}"
           check: "{{ ansible_check_mode }}"
-        by_host: {listings: __recover_listing, sources: __recover_source}
+        by_host: {listings: __recover_listing, sources: __recover_source, histories: __recover_history}
       run_once: true
       register: __recover
 

@@ -1,6 +1,7 @@
 """The checks with which `recover` begins. On hosts: tests/e2e/operations/test_recover.py."""
 
 import subprocess
+from contextlib import nullcontext
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.text import last_lines
@@ -8,6 +9,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.sources impo
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import recover
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.options import RefusedError
 
+TAKEN = 1_798_761_600
 NEW = {"applications": {}}
 DEPLOYED = {"applications": {"shop": {"current": "a"}}}
 
@@ -25,16 +27,19 @@ def source(tmp_path):
     return folder, repository.full_commit(folder, "HEAD~")[:12]
 
 
-def plan(source, commit, listings, queues=None, check=False, **options):
-    manifest = {"saved": {}, "applications": {"shop": {"commit": commit}}}
+def plan(source, commit, listings, queues=None, check=False, runs=(), last=0, **options):
+    manifest = {"time": TAKEN, "saved": {}, "applications": {"shop": {"commit": commit}}}
     return recover.plan(
-        {"from_source": False, "accept_removed_queues": False} | options,
-        file="backup.age",
+        {"file": None, "from_source": False, "accept_removed_queues": False} | options,
+        file="backup-2027-01-01T000000Z.age",
         decrypted={"manifest": manifest, "queues": queues or {}, "has_all_queues": True},
         applications=[{"name": "shop", "hosts": [*listings, "web"], "queues": ["default", "mail:eu"]}],
         workers=list(listings),
         listings=listings,
         sources=dict.fromkeys(listings, str(source)),
+        histories={"broker": {"runs": runs}},
+        recorded=[{"last": last}],
+        now=TAKEN + 7200,
         check=check,
     )
 
@@ -72,7 +77,7 @@ def test_surviving_release_needs_no_commit_except_in_a_rehearsal(source):
     ("commit", "cause"), [("", "names no commit"), ("abc-dirty", "differed from the commit abc"), ("abc", "not available")]
 )
 def test_missing_commit_is_refused_until_the_advice_is_followed(tmp_path, commit, cause):
-    with pytest.raises(RefusedError, match=rf"(?s){cause}.*recover --from-source"):
+    with pytest.raises(RefusedError, match=rf"(?s){cause}.*with --from-source"):
         plan(tmp_path, commit, {"a": NEW})
 
     assert plan(tmp_path, commit, {"a": NEW}, from_source=True)["versions"] == {"shop": {}}
@@ -81,11 +86,31 @@ def test_missing_commit_is_refused_until_the_advice_is_followed(tmp_path, commit
 def test_saved_tasks_without_a_queue_are_refused_until_the_advice_is_followed(tmp_path):
     queues = {"shop": {"default": 1, "default:3": 1, "mail:eu": 1, "control:outcomes": 1, "gone": 22}, "removed": {"default": 1}}
 
-    with pytest.raises(RefusedError, match="recover --accept-removed-queues") as refusal:
+    with pytest.raises(RefusedError, match="with --accept-removed-queues") as refusal:
         plan(tmp_path, "", {"a": DEPLOYED}, queues)
 
     assert str(refusal.value).splitlines()[1:-2] == ["  default of removed, with 1 task", "  gone of shop, with 22 tasks"]
     assert "lacks the queue gone of shop" in plan(tmp_path, "", {"a": DEPLOYED}, queues, accept_removed_queues=True)["text"]
+
+
+@pytest.mark.parametrize(("operation", "release", "is_refused"), [("deploy", "b", True), ("deploy", "a", False), ("recover", "b", False)])
+def test_backups_commit_is_refused_if_a_surviving_history_has_a_newer_release(source, operation, release, is_refused):
+    runs = [
+        {"started": "2026-12-01T00:00:00Z", "operation": "deploy", "application": "", "details": "release a"},
+        {"started": "2027-01-01T01:00:00Z", "operation": operation, "application": "", "details": f"--tags celery; release {release}"},
+    ]
+
+    with pytest.raises(RefusedError, match="b was deployed after the backup") if is_refused else nullcontext():
+        assert plan(*source, {"a": NEW}, runs=runs)["built"] == ["shop"]
+    assert plan(*source, {"a": NEW}, runs=runs, from_source=True)["built"] == ["shop"]
+
+
+def test_outdated_backup_is_refused_unless_it_is_named(tmp_path):
+    with pytest.raises(RefusedError, match="The last backup was taken 1 h ago"):
+        plan(tmp_path, "", {"a": DEPLOYED}, last=TAKEN + 3600)
+
+    assert "taken 2 h ago" in plan(tmp_path, "", {"a": DEPLOYED}, last=TAKEN + 3600, file="named")["text"]
+    assert "taken 2 h ago" in plan(tmp_path, "", {"a": DEPLOYED}, last=TAKEN)["text"]
 
 
 def test_silent_host_is_not_taken_for_lost():

@@ -172,6 +172,15 @@ def test_report_ends_with_the_commands_for_the_review():
     assert report["text"].endswith("dead-letters replay --all --reason restored")
 
 
+def test_repeated_restore_still_points_to_the_review():
+    loaded = {"a": {"added": {}, "omitted": {"present": 5}}}
+    facts = {"file": "backup", "others": [], "queues": {}, "manifest": {"saved": {}}, "applications": [], "now": 0, "check": False}
+
+    report = restore.report({"application": None, "dead_letters": False}, planned=plan(), loaded=loaded, restored={"a": {}}, **facts)
+
+    assert report["text"].endswith("dead-letters list --reason restored")
+
+
 def test_report_names_the_queues_that_the_inventory_lacks():
     loaded = {"a": {"added": {"restored": 3}, "omitted": {}, "queues": {"shop": {"gone": 2, "mail": 1}, "foreign": {"other": 1}}}}
     facts = {"file": "backup", "others": [], "queues": {}, "manifest": {"saved": {}}, "now": 0, "check": False}

@@ -11,6 +11,12 @@ from ...module_utils.upgrades.old_formats import effect_in_details
 Facts = Mapping[str, Any]
 
 
+def _releases_of(run: Facts) -> set[str]:
+    """Return the releases with which the lock's keeper has ended a run's details."""
+    last = str(run.get("details", "")).rpartition("; ")[2]
+    return set(last.removeprefix("release ").split(", ")) if last.startswith("release ") else set()
+
+
 class History:
     """The operations since the Unix time `taken`, from the results of `_data_identity` by host."""
 
@@ -19,12 +25,21 @@ class History:
         logs = {host: answer.get("runs", ()) for host, answer in answers.items()}
         self._surviving = {host for host, runs in logs.items() if any(run["started"] < since for run in runs)}
         recent = [run for runs in logs.values() for run in runs if run["started"] >= since]
+        self._earlier = sorted((run for runs in logs.values() for run in runs if run["started"] < since), key=lambda run: run["started"])
         recent.sort(key=lambda run: run["started"])
         self._runs = [run if "application" in run else effect_in_details(run) | run for run in recent]
 
     def has_survivor(self, hosts: Sequence[str]) -> bool:
         """Return whether one of these hosts has existed since the backup."""
         return not self._surviving.isdisjoint(hosts)
+
+    def newer_release(self) -> str:
+        """Return the releases of any application that the latest run has changed since the backup, or ''. A recovery does not count."""
+        before = [*filter(None, map(_releases_of, self._earlier))]
+        since = [*filter(None, (_releases_of(run) for run in self._runs if run["operation"] != "recover"))]
+        if not (before and since):
+            return ""
+        return ", ".join(sorted(since[-1] - before[-1]))
 
     def _runs_of(self, application: str) -> list[Facts]:
         # The purges of version 0.10.0 name no application.

@@ -9,17 +9,19 @@ from typing import Any
 from urllib.parse import quote
 
 from ...module_utils.host.systemd_units import RECOVERY_DRAIN
+from ...module_utils.host.text import duration
 from ...module_utils.sources import repository
 from .. import paths
 from ..application.sources import application_source
-from ..commands import command
-from .backup_reports import manifest_lines
+from .backup_reports import backup_time, manifest_lines
+from .history_effects import History
 from .options import RefusedError
 from .restore import undeclared_queues
 
 Facts = Mapping[str, Any]
 
 UNCHANGED = "Nothing was changed."
+FROM_SOURCE = "Make celery_app_source name the code that {} should run, and repeat the command with --from-source."
 
 
 def require_all_hosts(_: Facts, *, members: Sequence[str], listings: Mapping[str, Facts]) -> dict[str, Any]:
@@ -61,10 +63,7 @@ def _saved_version(name: str, source: str, manifest: Facts) -> dict[str, str]:
             return _version_of(source, commit)
         except OSError as error:
             cause = f"the commit {commit} is not available: {str(error).splitlines()[0]}"
-    raise RefusedError(
-        f"The release of {name} cannot be built again, because {cause}.\n"
-        f"Make celery_app_source name the code that {name} should run, and run `{command('recover --from-source')}`. {UNCHANGED}"
-    )
+    raise RefusedError(f"The release of {name} cannot be built again, because {cause}.\n{FROM_SOURCE.format(name)} {UNCHANGED}")
 
 
 def _check_queues(options: Facts, decrypted: Facts, applications: Sequence[Facts]) -> Iterator[str]:
@@ -74,12 +73,22 @@ def _check_queues(options: Facts, decrypted: Facts, applications: Sequence[Facts
     missing = undeclared_queues(decrypted["queues"], applications)
     if missing and not options["accept_removed_queues"]:
         advice = (
-            "Add them to the inventory. If they were removed on purpose, run "
-            f"`{command('recover --accept-removed-queues')}`, which still returns the tasks of a remaining application for review."
+            "Add them to the inventory. If they were removed on purpose, repeat the command with --accept-removed-queues, which still "
+            "returns the tasks of a remaining application for review."
         )
         lines = ["The backup has tasks for queues that the inventory lacks:", *(f"  {queue}" for queue in missing)]
         raise RefusedError("\n".join([*lines, advice, UNCHANGED]))
     yield from (f"WARNING: The inventory lacks the queue {queue}." for queue in missing)
+
+
+def _check_newest(options: Facts, file: str, recorded: Sequence[Facts], now: float) -> None:
+    """Refuse a backup that the operator has not named if the hosts know of a newer backup."""
+    last = max((record["last"] for record in recorded), default=0)
+    if not options["file"] and last > backup_time(file):
+        raise RefusedError(
+            f"The last backup was taken {duration(now - last)} ago, but this controller has only the older {file}.\n"
+            f"Copy the last backup to that directory, or repeat the command with --file to use another. {UNCHANGED}"
+        )
 
 
 def plan(
@@ -91,6 +100,9 @@ def plan(
     workers: Sequence[str],
     listings: Mapping[str, Facts],
     sources: Mapping[str, str],
+    histories: Mapping[str, Facts],
+    recorded: Sequence[Facts],
+    now: float,
     check: bool,
 ) -> dict[str, Any]:
     """Decide which code each application gets, and which hosts wait for the restore.
@@ -103,6 +115,9 @@ def plan(
         workers: the hosts of workers and beat.
         listings: the result of `_running_releases` by host.
         sources: `celery_app_source` by host.
+        histories: the result of `_data_identity` by host, with the history.
+        recorded: the hosts' records of the last backup.
+        now: seconds since the epoch.
         check: whether the run is a rehearsal, which needs the backup's commit even if a host has survived.
 
     Returns:
@@ -112,13 +127,21 @@ def plan(
         `text`: the report.
     """
     manifest = decrypted["manifest"]
-    lines = [f"The key opens the backup {file}", *(manifest_lines(manifest) if manifest else ())]
+    _check_newest(options, file, recorded, now)
+    taken = manifest.get("time") or backup_time(file)
+    newer_release = History(histories, taken).newer_release()
+    age = f", taken {duration(now - taken)} ago" if taken else ""
+    lines = [f"The key opens the backup {file}{age}.", *(manifest_lines(manifest) if manifest else ())]
     lines += _check_queues(options, decrypted, applications)
     built, versions = [], {}
     for application in applications:
         name, hosts = application["name"], [host for host in application["hosts"] if host in workers]
         survivors = [host for host in hosts if name in listings[host]["applications"]]
         version = {}
+        if hosts and newer_release and not (survivors or options["from_source"]):
+            # The waiting tasks and the database may need the newer code.
+            problem = f"{name} has lost all its hosts, and the release {newer_release} was deployed after the backup."
+            raise RefusedError(f"{problem}\n{FROM_SOURCE.format(name)} {UNCHANGED}")
         if hosts and not options["from_source"] and (check or not survivors):
             version = _saved_version(name, sources[hosts[0]], manifest)
         code = f"the backup's commit {version['version']}" if version else "the code in celery_app_source"

@@ -231,7 +231,7 @@ def _release_lines(manifest: Facts, jobs: Facts, restored: Mapping[str, Facts]) 
             yield f"WARNING: An earlier version built the release of {name}, which cannot list restored tasks. Run `{command('deploy')}`."
 
 
-def _review_lines(added: Counter[str]) -> Iterator[str]:
+def _review_lines(added: Counter[str], omitted: Counter[str]) -> Iterator[str]:
     if added[rules.DOUBTFUL]:
         yield "The backup's dead letters may have been replayed since, so `replay --all` skips them unless --reason selects them."
     if added[rules.RESTORED]:
@@ -240,6 +240,8 @@ def _review_lines(added: Counter[str]) -> Iterator[str]:
         yield f"  Run some:        {command('dead-letters replay ID')}"
         yield f"  Delete some:     {command('dead-letters purge ID')}"
         yield f"  Run all of them: {command('dead-letters replay --all --reason restored')}"
+    elif omitted[rules.PRESENT]:
+        yield f"An earlier restore may have left tasks to review. List them: {command('dead-letters list --reason restored')}"
 
 
 def report(
@@ -303,7 +305,7 @@ def report(
     lines += dict.fromkeys(_release_lines(manifest, planned["jobs"], restored))
     lines += [f"WARNING: The part {name} was not restored, because the inventory has no hosts for it." for name in planned["omitted"]]
     if not check:
-        lines += _review_lines(added)
+        lines += _review_lines(added, _totals(done, "omitted"))
     is_selective = options["dead_letters"] or (options["application"] and len(applications) > 1)
     ids = manifest.get("data") or {"redis": ""}
     return {"text": "\n".join(lines), "error": "\n".join(errors), "restored": {} if errors or is_selective else dict(ids)}
