@@ -124,7 +124,7 @@
   import_playbook: ../stages/servers.yml
   when: &is_real not ansible_check_mode
 
-- name: Keep new workers and beat from starting
+- name: Drain new hosts, so that their workers and beat wait
   hosts: "{{ groups | celery_platform.stack._hosts('celery_worker:celery_beat') }}"
   vars_files: "{{ lookup('celery_platform') }}"
   strategy: linear
