@@ -135,13 +135,18 @@ def happened(before, after):
     return started | dict.fromkeys(before.keys() - after.keys(), "stop")
 
 
+def without_colours(output):
+    """Molecule makes Ansible colour its output."""
+    return re.sub(r"\x1b\[[0-9;]*m", "", output)
+
+
 def ending(node, heading, *arguments):
     """Run site.yml, and return its output before and after the start of the recap."""
     run = node.run_playbook(*arguments, with_health=True)
     assert run.returncode == 0, run.stdout[-3000:] + run.stderr[-1000:]
     assert not [part for secret in SECRETS for part in re.split("[\n=]", secret) if len(part) > 5 and part in run.stdout + run.stderr]
     assert heading in run.stdout
-    tasks, _, end = run.stdout.partition("PLAY RECAP")
+    tasks, _, end = without_colours(run.stdout).partition("PLAY RECAP")
     return tasks, end
 
 

@@ -26,5 +26,6 @@ def test_role_in_an_own_play_reports_its_restart_and_no_secret(node, tmp_path):
 
     run = node.run_playbook("--check", "--extra-vars", json.dumps(variables), playbook=str(play))
 
-    assert re.search(r"Start the services with the new revision.*\nchanged: ", run.stdout), run.stdout[-3000:] + run.stderr
-    assert ("(item=command 1)" in run.stdout, "Password91" in run.stdout) == (True, False)
+    output = plans.without_colours(run.stdout)
+    assert re.search(r"Start the services with the new revision.*\nchanged: ", output), output[-3000:] + run.stderr
+    assert ("(item=command 1)" in output, "Password91" in output) == (True, False)
