@@ -82,7 +82,11 @@ def plan(
         if groups.get(broker) and not host:
             raise RefusedError(f"No backup was created, because no host of {TITLES[broker]} answers. Run `{command('status')}`.")
     hosts = application_hosts(applications, groups.get("celery_beat", ()), groups.get("celery_worker", ()), answers)
-    location = backup_location(folder) if persistent else UPLOADED if uploads else ""
+    location = ""
+    if persistent:
+        location = backup_location(folder)
+    elif uploads:
+        location = UPLOADED
     vanishes = (
         f"WARNING: {folder} is deleted when this job ends, so the status and the alert do not count this backup. "
         "Set redis_backup_upload_command, or set redis_backup_directory to a persistent volume."

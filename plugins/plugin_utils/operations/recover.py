@@ -69,7 +69,7 @@ def _saved_version(name: str, source: str, manifest: Facts) -> dict[str, str]:
 def _check_queues(options: Facts, decrypted: Facts, applications: Sequence[Facts]) -> Iterator[str]:
     """Yield warnings about saved tasks that may have no queue. Raises RefusedError if some have none, unless the operator accepts that."""
     if not decrypted["has_all_queues"]:
-        yield "WARNING: An earlier version took this backup, so only the restore can tell whether the inventory lacks any of its queues."
+        yield "WARNING: An earlier version took this backup, so its queues are compared with the inventory only during the restore."
     missing = undeclared_queues(decrypted["queues"], applications)
     if missing and not options["accept_removed_queues"]:
         advice = (

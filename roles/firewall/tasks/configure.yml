@@ -1,4 +1,5 @@
 ---
+# A handler would run too late: unconfirmed rules roll back after firewall_rollback_seconds.
 - name: Check that a new connection succeeds, and keep the rules
   ansible.builtin.include_tasks: keep.yml
   when: __firewall_tried.changed  # noqa: no-handler
