@@ -8,7 +8,6 @@ import subprocess
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.probes.unit_order import chain_to_service, names_in
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.application.commands import shell_syntax
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.application.workers import (
     invalid_memory_limits,
     invalid_unit_names,
@@ -131,54 +130,22 @@ def test_ordering_cycle_is_found_through_other_units():
     assert names_in(r'a.service "srv-my\\x2ddata.mount"') == ["a.service", r"srv-my\x2ddata.mount"]
 
 
-@pytest.mark.parametrize(
-    ("command", "found"),
-    [
-        ("sh -c 'psql $URL && b'", []),
-        ("""awk '$5 > 1' '$URL' "a && b" \\; https://example.org/?a=1&b=2 pa$$word""", []),
-        ('psql "$URL" --command "select $func"', ["$URL"]),
-        ("alembic -c $URL upgrade head", ["$URL"]),
-        ('psql "$URL" -c "select 1"', ["$URL"]),
-        ('/bin/sh -c "$URL --check"', []),
-        ("find . -name *.pyc -exec rm {} ;", []),
-        ("find . -exec rm {} ; -print; b", [";"]),
-        ("tag `date` '`quoted`'", ["`"]),
-        ("a&&b; c >log 2>&1 | d $OTHER $(date)", ["&&", ";", ">", "2>&", "|", "$(", "$OTHER"]),
-        ('tag "$(date)"', ["$("]),
-        ('tag --name=v$(date) "`id`"', ["$(", "`"]),
-        ('sh -c "tag $(date) ~/a/*"', []),
-        ('bash -ce "tag $(date) $HOME"', []),
-        ('bash -Eeuc -- "tag $(date) $HOME"', []),
-        ('sh -c -e "tag $(date)"', []),
-        ('sh tag.sh "$(date)"', ["$("]),
-        ('ssh web "tag $(date) $HOME"', []),
-        ('mysql -e "ANALYZE TABLE `order`"', []),
-        ('nodejs -e "console.log(`built`)"', []),
-        ('mysql -h db\n -Be "ANALYZE TABLE `order`"', []),
-        ('sed -i -e "s/REV/`git describe`/" version.py', ["`"]),
-        ('mysql --execute="ANALYZE TABLE `order` $URL"', ["$URL"]),
-        ("tailwindcss --content templates/**/*.html", []),
-        ("rm static/**/*.map", ["*"]),
-        ("curl -H Accept:*/* localhost:8000/health?full", []),
-        ("uwsgi --route ^/old/.* redirect:/new", []),
-        ("tar -xf assets.tar --wildcards */static/*", []),
-        ('tag "\\$(date)" "\\$HOME"', []),
-        ('cp a "$HOME/b"', ["$HOME"]),
-        ("cp a ~/b", ["~"]),
-        ("ls ~", ["~"]),
-        ("git diff HEAD~1 '~/a' --grep ~draft", []),
-        ("rm -f media/cache/*", ["*"]),
-        ('rm -f "my media"/*', ["*"]),
-        ("rm -rf *", ["*"]),
-        ("python manage.py loaddata *.json", ["*"]),
-        ("python prune.py logs/app.? logs/[0-9] media/{a,b}", ["?", "[", "{"]),
-        ("gunicorn --forwarded-allow-ips=* --proxy-allow-from * -b [::]:8000 -b *:8001 shop", []),
-        ("python manage.py collectstatic -i *.scss --ignore admin/* --ignore=css/*", []),
-        ("python purge.py orders.tasks.* *.example.org cache:* 'media/*' media/\\* ./shop[redis] redis://[::1]/0?db=1", []),
-    ],
-)
-def test_shell_syntax_is_recognised(command, found):
-    assert shell_syntax([command], ["URL"]) == found
+@pytest.mark.parametrize("kind", ["deploy", "rollback"])
+def test_second_line_of_a_command_is_refused(tmp_path, kind):
+    name = f"celery_app_{kind}_commands"
+    (problem,) = site(tmp_path, **{name: ["echo Migrating\npython manage.py migrate\n"]}).judge()
+
+    assert problem.startswith(f'{name} has ["a second line"].')
+    assert site(tmp_path, **{name: ["echo Migrating\n", "python manage.py migrate\n"]}).judge() == []
+
+
+def test_variable_that_the_deployment_sets_is_refused_in_double_quotes(tmp_path):
+    settings = {"celery_app_broker_url_variables": ["BROKER"], "celery_app_deploy_commands": ['seed "$BROKER" "$CONFIG"']}
+    settings["celery_app_config_files"] = [{"name": "shop.ini", "content": "", "variable": "CONFIG"}]
+
+    (problem,) = site(tmp_path, **settings).judge()
+
+    assert '["$BROKER", "$CONFIG"]' in problem
 
 
 def test_shell_syntax_is_refused_in_every_kind_of_command(tmp_path):

@@ -1,10 +1,14 @@
-"""Validates and reports the application's commands, which are split into words but not run by a shell."""
+"""Validates and reports the application's commands, which are split into words but not run by a shell.
+
+A command is accepted if `sh` would run one program with the same words. roles/celery_app/README.md lists the exceptions, and
+tests/unit/test_shell_syntax.py compares the accepted commands with `sh`.
+"""
 
 from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 from pathlib import PurePath
 from typing import Any
@@ -14,10 +18,28 @@ from ...module_utils.host.text import printable
 #: The lines of a failed command's output that are shown.
 OUTPUT_LINES = 40
 QUOTED = re.compile(r"""\\.|"(?:\\.|[^"\\])*"|'[^']*'""", re.DOTALL)
-#: An operator at the start of a word, or a semicolon at its end. Within a word, as in a URL or `celery>=5`, it is meant literally.
-OPERATOR = re.compile(r"(?<!\S)\d?[<>|&]+|&&|;(?!\S)")
-SUBSTITUTION = re.compile(r"(?<!\\)(?:\$\(|`)")
-HOME_DIRECTORY = re.compile(r"(?<!\S)~(?=[\w-]*/|\s|$)")
+WORD = re.compile(rf"(?:{QUOTED.pattern}|[^ \t\r\n])+", re.DOTALL)
+ESCAPE = re.compile(r"\\.", re.DOTALL)
+#: A shell removes these backslashes within double quotes, and `shlex` keeps them.
+KEPT_ESCAPES = ("\\$", "\\`")
+CONTINUATION = "\\\n"
+#: No program's name starts with a hyphen, so a line that starts with an option continues the command.
+NEXT_COMMAND = re.compile(r"[\r\n][ \t]*[^- \t\r\n]")
+#: As the first word: an assignment, a subshell, or one of the shell's reserved words and built-in commands that are not also programs.
+SHELL_START = re.compile(
+    r"[A-Za-z_]\w*=|\(|(?:[!{}.:]|alias|bg|break|case|cd|command|continue|do|done|elif|else|esac|eval|exec|exit|export|fg|fi|for|getopts"
+    r"|hash|if|jobs|local|read|readonly|return|set|shift|source|then|times|trap|type|ulimit|umask|unalias|unset|until|wait|while)$"
+)
+OPERATOR = re.compile(r"(?:^\d)?[<>|&]+|;")
+#: The separator between two parameters, as in `?a=1&b=2` and `Server=a;Database=b`.
+PARAMETER_SEPARATOR = re.compile(r"(=[^&;]*)[&;](?=[\w.-]+=)")
+#: A comparison, as in `celery>=5.4,<6`.
+COMPARISON = re.compile(r"(?<=[\w\],])[<>](?:=|(?=\d[\d.]*(?:,|$)))")
+SINGLE_BAR = re.compile(r"(?<=[^|])\|(?=[^|])")
+#: An anchored regular expression, or one with a group of alternatives.
+REGULAR_EXPRESSION = re.compile(r"(?:^|=)\^|\(.*\|.*\)")
+SUBSTITUTION = re.compile(r"\$\(|`|\$\{\w+:?[-=?+]")
+HOME_DIRECTORY = re.compile(r"~(?:[\w.-]*/|$)")
 WILDCARD = re.compile(r"[*?]|\[(?=\w-\w\]|\d+\])|\{(?=[^{}]*,[^{}]*\})")
 #: An option, an anchored regular expression, an assignment, or an address. A shell would find no file, and pass the word on unchanged.
 NO_PATH = re.compile(r"[-^].*|.*[=:].*")
@@ -31,7 +53,7 @@ CODE_OPTION = re.compile(r"\s(-[A-Z]*e|--(execute|eval|command))[\s=]+\"")
 TEXT_PROGRAM = re.compile(r"(^|[\s/])(echo|grep|sed)\s")
 #: The variables that every command has, apart from the application's.
 SYSTEM_VARIABLES = {"CREDENTIALS_DIRECTORY", "HOME", "PATH", "PWD", "TMPDIR", "USER"}
-VARIABLE = re.compile(r"(?<!\\)\$\{?([A-Za-z_]\w*)")
+VARIABLE = re.compile(r"\$(?:\{#?)?([A-Za-z_]\w*)", re.ASCII)
 #: The semicolon that ends `find -exec` is an argument of find.
 FIND_TERMINATOR = re.compile(r"(\s-exec(?:dir)?\s[^;]*\s);")
 SHELLS = {"sh", "bash", "dash", "zsh"}
@@ -49,25 +71,67 @@ def invalid_commands(commands: Iterable[str]) -> list[str]:
     return [f"command {number}" for number, command in enumerate(commands, 1) if not _words(command)]
 
 
-def _scripts(command: str) -> list[str]:
-    """Return the arguments that have their own interpreter, as in `sh -c`, `python -c` and `ssh`.
+def _unquoted(text: str) -> str:
+    """Return a text with a placeholder for each quoted or escaped part. The placeholder cannot continue a variable's name."""
+    return QUOTED.sub("%", text)
+
+
+def _double_quoted(word: str) -> list[str]:
+    return [text for text in QUOTED.findall(word) if text.startswith('"')]
+
+
+def _script_positions(words: Sequence[str]) -> set[int]:
+    """Return the positions of the arguments that have their own interpreter, as in `sh -c`, `python -c` and `ssh`.
 
     Unless a shell gets it, an argument that starts with a variable is a value, as in `alembic -c $CONFIG`.
     """
-    words = _words(command)
     programs = [PurePath(word).name for word in words]
     if programs[:1] == ["ssh"]:
-        return words[1:]
+        return set(range(1, len(words)))
     if SHELLS.isdisjoint(programs):
-        return [argument for option, argument in pairwise(words) if re.fullmatch(r"-[a-z]*c", option) and not argument.startswith("$")]
+        pairs = enumerate(pairwise(words), 1)
+        return {index for index, (option, argument) in pairs if re.fullmatch(r"-[a-z]*c", option) and not argument.startswith("$")}
     # A shell's script is its first operand, and further options may follow `-c`.
-    starts = [index for index, word in enumerate(words) if re.fullmatch(r"-[a-zA-Z]*c[a-zA-Z]*", word)]
-    return [next((word for word in words[start:] if not word.startswith("-")), "") for start in starts]
+    positions = set()
+    awaits_script = False
+    for index, word in enumerate(words):
+        if re.fullmatch(r"-[a-zA-Z]*c[a-zA-Z]*", word):
+            awaits_script = True
+        elif awaits_script and not word.startswith("-"):
+            positions.add(index)
+            awaits_script = False
+    return positions
+
+
+def _structure(unquoted: str) -> Iterator[str]:
+    """Yield the syntax that has no operator: further lines, comments, and a first word that is not a program."""
+    words = WORD.findall(unquoted)
+    if NEXT_COMMAND.search(unquoted.strip(" \t\r\n")):
+        yield "a second line"
+    if any(word.startswith("#") for word in words):
+        yield "#"
+    if start := SHELL_START.match(words[0]):
+        yield start[0]
+
+
+def _operators(unquoted: str) -> Iterator[str]:
+    """Yield the operators, except those that belong to a URL, a version requirement or a pattern."""
+    words = WORD.findall(FIND_TERMINATOR.sub(r"\1", unquoted))
+    for previous, word in pairwise(["", *words]):
+        rest = word
+        if previous:
+            rest = PARAMETER_SEPARATOR.sub(r"\1%", rest)
+            rest = COMPARISON.sub("%", rest)
+        option = word.partition("=")[0]
+        if PATTERN_OPTION.fullmatch(previous) or PATTERN_OPTION.fullmatch(option) or REGULAR_EXPRESSION.search(word):
+            rest = SINGLE_BAR.sub("%", rest)
+        yield from OPERATOR.findall(rest)
 
 
 def _path_wildcards(unquoted: str) -> Iterator[str]:
     """Yield the wildcards in paths. Any other is meant literally, as in `--forwarded-allow-ips *` or `orders.tasks.*`."""
-    words = unquoted.split()
+    words = WORD.findall(unquoted)
+    yield from WILDCARD.findall(words[0])
     for previous, word in pairwise(words):
         if NO_PATH.fullmatch(word):
             continue
@@ -78,27 +142,52 @@ def _path_wildcards(unquoted: str) -> Iterator[str]:
             yield from WILDCARD.findall(word)
 
 
+def _backslashes(word: str, is_script: bool) -> Iterator[str]:
+    """Yield the backslashes that a shell would remove, but that would reach the program."""
+    escapes = [escape for text in _double_quoted(word) for escape in ESCAPE.findall(text)]
+    yield from (f"a backslash before {escape[1]} in double quotes" for escape in escapes if escape in KEPT_ESCAPES)
+    # The script's interpreter joins the lines itself.
+    if CONTINUATION in QUOTED.findall(word) or (CONTINUATION in escapes and not is_script):
+        yield "a backslash at the end of a line"
+
+
+def _expansions(word: str, is_script: bool, has_code: bool, known: Collection[str]) -> Iterator[str]:
+    """Yield a word's substitutions, home directory and variables."""
+    unquoted = _unquoted(word)
+    yield from SUBSTITUTION.findall(unquoted)
+    if HOME_DIRECTORY.match(unquoted):
+        yield "~"
+    if is_script:
+        return
+    yield from (f"${name}" for name in VARIABLE.findall(unquoted) if name in known or name.isupper())
+    double_quoted = ESCAPE.sub("%", " ".join(_double_quoted(word)))
+    yield from (start for start in SUBSTITUTION.findall(double_quoted) if not (has_code and start == "`"))
+    yield from (f"${name}" for name in VARIABLE.findall(double_quoted) if name in known)
+
+
+def _syntax_in(command: str, known: Collection[str]) -> Iterator[str]:
+    words = _words(command)
+    # `invalid_commands` reports these.
+    if not words:
+        return
+    unquoted = _unquoted(command)
+    yield from _structure(unquoted)
+    yield from _operators(unquoted)
+    yield from _path_wildcards(unquoted)
+    scripts = _script_positions(words)
+    has_code = bool(CODE_OPTION.search(command)) and not TEXT_PROGRAM.search(unquoted)
+    for index, word in enumerate(WORD.findall(command)):
+        yield from _backslashes(word, index in scripts)
+        yield from _expansions(word, index in scripts, has_code, known)
+
+
 def shell_syntax(commands: Iterable[str], variables: Iterable[str]) -> list[str]:
-    """Return the operators, variables and wildcards that only a shell would interpret. Text in single quotes or escaped is literal.
+    """Return the syntax in the commands that only a shell would interpret. Text in single quotes is literal.
 
     Within double quotes, only the application's `variables` and the system's count: other names may belong to the argument's language.
     """
     known = {*variables, *SYSTEM_VARIABLES}
-    found = []
-    for command in map(str, commands):
-        unquoted = QUOTED.sub("_", command)
-        scripts = " ".join(_scripts(command))
-        double_quoted = " ".join(text for text in QUOTED.findall(command) if text.startswith('"'))
-        found += OPERATOR.findall(FIND_TERMINATOR.sub(r"\1", unquoted))
-        found += SUBSTITUTION.findall(unquoted)
-        has_code = CODE_OPTION.search(command) and not TEXT_PROGRAM.search(unquoted)
-        interpreted = scripts + ("`" if has_code else "")
-        found += [start for start in SUBSTITUTION.findall(double_quoted) if start not in interpreted]
-        found += HOME_DIRECTORY.findall(unquoted)
-        found += _path_wildcards(unquoted)
-        names = [name for name in VARIABLE.findall(unquoted) if name in known or name.isupper()]
-        names += [name for name in VARIABLE.findall(double_quoted) if name in known]
-        found += [f"${name}" for name in names if name not in VARIABLE.findall(scripts)]
+    found = [syntax for command in commands for syntax in _syntax_in(str(command), known)]
     return list(dict.fromkeys(found))
 
 

@@ -53,8 +53,9 @@ rules:
   - variable: celery_app_deploy_commands
     found: __celery_app.shell_syntax.deploy
     allowed: &without_shell >-
-      commands without shell syntax, because no shell runs them. Put text that is meant literally in single quotes. Otherwise wrap the
-      command in a shell, as in sh -c 'python manage.py migrate && echo "$HOME" > done'
+      commands without shell syntax, because no shell runs them. Give each command its own list entry, and set variables with env
+      NAME=value. Put text that is meant literally in single quotes. Otherwise wrap the command in a shell, as in
+      sh -c 'python manage.py migrate && echo "$HOME" > done'
   - {variable: celery_app_rollback_commands, found: __celery_app.shell_syntax.rollback, allowed: *without_shell}
   - {variable: celery_app_build_commands, found: __celery_app.shell_syntax.build, allowed: *without_shell}
   - {variable: celery_app_companions, found: __celery_app.shell_syntax.companion, allowed: *without_shell}

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from ...application.commands import shell_syntax
+from ...application.companions import config_variables
 from ...queues import queue_list
 from ..inputs import as_number
 from ..section import Section, derived
@@ -61,7 +62,10 @@ class Runtime(Section):
         """For each kind of command, the syntax in it that needs a shell."""
         commands = {kind: self.settings.items(f"celery_app_{kind}_commands") for kind in ("build", "deploy", "rollback")}
         commands["companion"] = [companion["command"] for companion in self.settings.items("celery_app_companions")]
-        return {kind: shell_syntax(lines, self.all_variables) for kind, lines in commands.items()}
+        variables = [*self.all_variables, *config_variables(self.settings.items("celery_app_config_files"), "")]
+        variables += self.settings.items("celery_app_broker_url_variables")
+        variables += self.settings.items("celery_app_cache_url_variables")
+        return {kind: shell_syntax(lines, variables) for kind, lines in commands.items()}
 
     @derived
     def queue_names(self) -> list[Any]:
