@@ -25,6 +25,7 @@
 
 - name: Create missing lab secrets
   import_playbook: operations/generate_secrets.yml
+  vars: {__secrets_listed_only: true}
   when:
     - groups['lab'] | default([]) | length > 0
     - lab_state | default('started') == 'started'

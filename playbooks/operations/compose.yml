@@ -2,6 +2,7 @@
 # make compose: writes a Compose project of an inventory whose hosts are its services (inventories/compose), and connects to none.
 - name: Create missing secrets
   import_playbook: generate_secrets.yml
+  vars: {__secrets_listed_only: true}
 
 - name: Configure facts for the containers
   hosts: "{{ groups | celery_platform.stack.assigned_hosts or '!all' }}"

@@ -1,5 +1,5 @@
 ---
-# Fills the vault.yml of an inventory with random values for every name in vault.yml.example that has no value there.
+# Fills the vault.yml of an inventory with random values for the names in vault.yml.example, and for the passwords that the preflight misses.
 # What is there already stays, and an encrypted file stays encrypted. `celery-stack secrets` names the inventory itself, so that this
 # play, and not Ansible, opens its vault, and can say how.
 - name: Create missing secrets
@@ -22,14 +22,14 @@
         # Ansible's default inventory is unrelated to secrets_inventory. `celery-stack secrets` replaces it with localhost.
         sources: "{{ ansible_inventory_sources if secrets_inventory | default('') == '' or 'localhost,' in ansible_inventory_sources
           else [] }}"
+        # A run that goes on has loaded the inventory's files, and would not see an edit. Its preflight advises `celery-stack secrets`.
+        survey: "{{ __secrets_listed_only is not defined }}"
       register: __secrets
 
-    - name: Show why no secrets were generated
+    - name: Show the result of the inventory's check
       ansible.builtin.debug:
-        msg: "No secrets were generated because {{ __secrets.vault }}.example, which lists their names, does not exist."
-      when:
-        - secrets_inventory is defined
-        - __secrets.no_example is defined
+        msg: "{{ __secrets.remarks | join('\n') }}"
+      when: __secrets.remarks | default([]) | length > 0
 
     - name: Show the names of the generated secrets
       vars:
@@ -47,5 +47,5 @@
           This job's files do not last. Commit and push the file before you deploy, or set site_vault_save_command.
           {% endif %}
       when:
-        - __secrets is changed
-        - groups['lab'] | default([]) | length == 0
+        - __secrets.missing | length > 0
+        - __secrets_listed_only is not defined or groups['lab'] | default([]) | length == 0

@@ -9,6 +9,7 @@ from __future__ import annotations
 import fnmatch
 import functools
 import re
+import shlex
 import shutil
 import subprocess
 from collections.abc import Iterator, Mapping
@@ -116,7 +117,8 @@ class ActionModule(ActionBase):
                 git_guard.release(vault)
         # Alone, they are for check_settings to report, with all else that is wrong with the settings.
         if problems and missing:
-            text = f"These secrets are not set: {', '.join(sorted(missing))}. Run `{command('secrets')}` to generate them."
+            text = f"These secrets are not set: {', '.join(sorted(missing))}. "
+            text += f"Run `{command('secrets')}` to generate them. It names any that only you know."
             sources = inventory_layout.existing(variables.get("ansible_inventory_sources", ())) or (inventory,)
             problems.add((Place(shown(vault_files.target(sources, self._loader).vault), 0), text))
         if not problems:
@@ -147,5 +149,5 @@ class ActionModule(ActionBase):
                 if place and text and name.startswith("vault_") and plain_text_in_git(Path(place.file).resolve()):
                     yield (
                         Place(place.file, 0),
-                        f"This file has unencrypted secrets and is in Git. Run: celery-stack vault encrypt {place.file}",
+                        f"This file has unencrypted secrets and is in Git. Run: {command('vault encrypt')} {shlex.quote(place.file)}",
                     )

@@ -24,12 +24,13 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands imp
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories import (
     git_guard,
     inventory_layout,
+    secret_plan,
     text_files,
     unsaved_vaults,
     vault_files,
     yaml_edits,
 )
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.variable_files import read, replace
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.variable_files import EditError, read, replace
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.yaml_aliases import shared_names
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.yaml_values import Encrypted
 
@@ -122,11 +123,12 @@ class ActionModule(ActionBase):
             return result | self._rotate(Path(arguments.get("vault") or self._target().vault), variables)
         target = self._target()
         vault, example = target.vault, target.example
-        if not example.is_file():
-            return result | {"changed": False, "missing": [], "encrypted": False, "vault": str(vault), "no_example": True}
+        surveys = bool(arguments.get("survey"))
+        if not example.is_file() and not surveys:
+            return result | {"changed": False, "missing": [], "encrypted": False, "vault": str(vault)}
 
         library = VaultLib(self._loader._vault.secrets)
-        content = example.read_bytes()
+        content = example.read_bytes() if example.is_file() else b"---\n"
         wanted = self._read(example, content)
         encrypt: dict[str, Any] | None = None
         if vault.exists():
@@ -137,8 +139,14 @@ class ActionModule(ActionBase):
         present = self._read(vault, content)
         elsewhere = {**target.inline, **self._variables_in(library, target.others)}
         missing = [name for name in wanted if present.get(name) is None and name not in elsewhere]
-        if missing and not self._task.check_mode:
-            values = {name: random_value(name) if wanted[name] is None else wanted[name] for name in missing}
+        set_names = {name for name, value in (elsewhere | present).items() if value is not None}
+        try:
+            plan = secret_plan.Plan(target, self._sources(), self._loader, missing, set_names, surveys=surveys)
+        except EditError as error:
+            raise AnsibleActionFail(f"{error} Nothing was changed.") from None
+        missing += plan.names
+        if (missing or plan.in_vault) and not self._task.check_mode:
+            values = {name: random_value(name) if wanted.get(name) is None else wanted[name] for name in missing} | plan.in_vault
             # An entry that is copied from the example would override the value in another file.
             overriding = [] if vault.exists() else [name for name in wanted if name in elsewhere]
             try:
@@ -153,14 +161,20 @@ class ActionModule(ActionBase):
             unsaved_vaults.mark(vault, unsaved_vaults.GENERATED, variables | declared)
             replace(vault, library.encrypt(content, **encrypt) if encrypt else content)
         if not self._task.check_mode:
+            plan.save()
             git_guard.release(vault)
-        return result | {"changed": bool(missing), "missing": missing, "encrypted": encrypt is not None, "vault": str(vault)}
+        result |= plan.result()
+        changed = bool(missing or result["settings"])
+        return result | {"changed": changed, "missing": missing, "encrypted": encrypt is not None, "vault": str(vault)}
 
     def _target(self) -> vault_files.Target:
+        return vault_files.target(self._sources(), self._loader)
+
+    def _sources(self) -> list[Path]:
         named = [Path(os.path.abspath(self._task.args["inventory"]))] if self._task.args.get("inventory") else []
         if not (sources := [*named, *inventory_layout.existing(self._task.args.get("sources", ()))]):
             raise AnsibleActionFail("No inventory file or directory was given. Pass one with -i.")
-        return vault_files.target(sources, self._loader)
+        return sources
 
     def _rotate(self, vault: Path, variables: Mapping[str, Any]) -> dict[str, Any]:
         if not vault.is_file():

@@ -20,6 +20,12 @@ options:
     description: Further inventory sources of the same environment.
     type: list
     elements: str
+  survey:
+    description: >-
+      Also runs the preflight's checks without hosts, generates the passwords of the deployment's own services that they miss, and makes the
+      settings refer to them.
+    type: bool
+    default: false
   vault:
     description: The file to edit with O(rotation), instead of the inventory's C(vault.yml).
     type: path
@@ -53,17 +59,23 @@ missing:
   type: list
   elements: str
 encrypted:
-  description: Whether the vault file is encrypted. Always false if there is no example file.
+  description: Whether the vault file is encrypted. Without O(survey), always false if there is no example file.
   returned: without O(rotation)
   type: bool
 vault:
   description: The path of the vault file.
   returned: without O(rotation)
   type: str
-no_example:
-  description: True. Nothing was generated.
-  returned: when the inventory has no example file
-  type: bool
+settings:
+  description: The settings that were added to refer to secrets.
+  returned: with O(survey)
+  type: list
+  elements: str
+remarks:
+  description: Sentences about the edited files, and about the secrets that are still missing.
+  returned: with O(survey)
+  type: list
+  elements: str
 under_way:
   description: Whether a rotation had begun before this task.
   returned: with O(rotation)

@@ -16,17 +16,18 @@ from ..model_inputs import REFERENCE
 from ..paths import ROLES, shown
 from ..setting_types import SECRET_NAME
 from ..variable_names import PREFIX, all_options, has_alias, role_options
+from .generated_secrets import is_chosen_here, is_generated, vault_references
 from .locations import defining_file
 from .secret_values import EXTERNAL_SECRETS, MIN_SECRET_LENGTH
 from .variables import HostVariables
+
+RANDOM_VALUE = f"a random value of at least {MIN_SECRET_LENGTH} characters on one line"
 
 
 def allowed_values(name: str) -> str:
     """Describe the values that a variable may have, from the requirements for secrets or from the argument specs."""
     if SECRET_NAME.search(name) and name not in EXTERNAL_SECRETS:
-        return f"a random value of at least {MIN_SECRET_LENGTH} characters on one line. Run `{command('secrets')}` to generate it"
-    if name.startswith("vault_"):
-        return f"a secret value. Run `{command('secrets')}` to generate missing secrets"
+        return RANDOM_VALUE
     option = _option(name)
     if "choices" in option:
         return "one of " + ", ".join(str(choice) for choice in option["choices"])
@@ -60,6 +61,9 @@ class Report:
         self._play_variables = copied & all_options().keys()
         self.problems: list[str] = []
         self.warnings: list[str] = []
+        #: The missing secrets that `celery-stack secrets` generates, and those that only the operator knows.
+        self.generated_secrets: list[str] = []
+        self.unknown_secrets: list[str] = []
 
     def add(self, name: str, finding: str, allowed: str, *, set_by: str = "", file: str = "") -> None:
         """Add a problem, unless it is already reported.
@@ -82,13 +86,45 @@ class Report:
         undefined = re.search(r"'([a-z]\w*)' is undefined", str(error))
         if not undefined:
             return False
-        name = undefined[1]
-        allowed = allowed_values(name)
-        if needed_by and not SECRET_NAME.search(name) and name not in all_options():
-            # Such a variable, for example in the vault, has the allowed values of the setting that refers to it.
-            allowed = allowed_values(needed_by)
-        self.add(name, "is not set", allowed)
+        self.add_unset(undefined[1], needed_by)
         return True
+
+    def add_unset(self, name: str, needed_by: str = "") -> None:
+        """Add the problem of a variable that is not set. `needed_by` is the setting that refers to it."""
+        is_setting = name in all_options()
+        if is_generated(name, self._variables):
+            self.generated_secrets.append(name)
+            value = "a list of keys" if name.endswith("_encryption_keys") else RANDOM_VALUE
+            allowed = f"{value}. Run `{command('secrets')}` to generate it"
+        elif name.startswith("vault_"):
+            self.unknown_secrets.append(name)
+            allowed = (
+                "the secret's value. Add it to this file. If any random value will do, list the name in vault.yml.example instead, "
+                f"and run `{command('secrets')}`"
+            )
+        elif is_setting and SECRET_NAME.search(name):
+            self.unknown_secrets.append(name)
+            allowed = "the existing CA's passphrase" if name == "pki_ca_passphrase" else "the password that the server's provider issued"
+        else:
+            # A variable of the team has the allowed values of the setting that refers to it.
+            allowed = allowed_values(needed_by if needed_by and not is_setting else name)
+        self.add(name, "is not set", allowed)
+
+    def secret_remedy(self, setting: str, path: str) -> str:
+        """Return the allowed values and the fix for an unusable secret at a path in a setting."""
+        if setting in EXTERNAL_SECRETS:
+            return allowed_values(setting)
+        if not is_chosen_here(setting, self._variables):
+            return RANDOM_VALUE
+        run = f"run `{command('secrets')}`"
+        name = dict(vault_references(setting, self._variables)).get(path)
+        if name is None:
+            new_name = "vault_" + re.sub(r"\W+", "_", path)
+            return f'{RANDOM_VALUE}. To generate one, set {path} to "{{{{ {new_name} }}}}", and {run}'
+        if self._variables.raw.get(name) is not None:
+            return f"{RANDOM_VALUE}. To generate one, remove {name} from the vault, and {run}"
+        self.generated_secrets.append(name)
+        return f"{RANDOM_VALUE}. To generate one, {run}"
 
     def add_unreadable(self, name: str, error: AnsibleError) -> None:
         """Add the problem of a variable that cannot be templated, naming the innermost variable that fails."""

@@ -8,7 +8,7 @@ from typing import Any
 from ansible.errors import AnsibleError
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 
-from ..setting_types import NEVER_TEXT, NULLABLE, OF_APPLICATION, type_problems
+from ..setting_types import NEVER_TEXT, NULLABLE, OF_APPLICATION, SECRET_NAME, type_problems
 from ..variable_names import PREFIX, all_options, has_alias, role_options, settings_among
 from .report import Report, allowed_values
 from .secret_values import EXTERNAL_SECRETS, secret_problem, secrets_in
@@ -39,7 +39,9 @@ def check_inventory_types(roles: Sequence[str], variables: HostVariables, report
         elif not NULLABLE.fullmatch(name):
             variables.unusable.add(name)
             allowed = allowed_values(name).rstrip(".")
-            if not all_options()[name].get("required"):
+            if SECRET_NAME.search(name) and name not in EXTERNAL_SECRETS:
+                allowed = report.secret_remedy(name, name)
+            elif not all_options()[name].get("required"):
                 allowed += ". Remove the line to use the default"
             report.add(name, "has no value", allowed)
 
@@ -54,7 +56,7 @@ def role_values(role: str, variables: HostVariables, report: Report) -> dict[str
         if name not in variables.raw:
             if option.get("required"):
                 variables.unusable.add(name)
-                report.add(name, "is not set", allowed_values(name))
+                report.add_unset(name)
             continue
         try:
             values[name] = variables.value(name)
@@ -111,8 +113,7 @@ def check_secrets(values: dict[str, Any], variables: HostVariables, report: Repo
             finding = secret_problem(secret, is_external=is_external)
             if finding:
                 origin = _origin(secret, variables)
-                allowed = allowed_values(setting if is_external else "password")
-                report.add(origin or path, finding, allowed, set_by=origin or setting)
+                report.add(origin or path, finding, report.secret_remedy(setting, path), set_by=origin or setting)
 
 
 def _origin(secret: Any, variables: HostVariables) -> str:

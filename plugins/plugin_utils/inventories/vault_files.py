@@ -12,6 +12,7 @@ from ansible.inventory.helpers import get_group_vars, sort_groups
 from ansible.inventory.manager import InventoryManager
 
 from ..ansible_internals import origin_of
+from ..paths import shown
 from .inventory_layout import Environment, from_sources
 from .inventory_sources import GROUPS, _groups, directory_of, files_of, groups_of, is_dynamic
 
@@ -100,6 +101,14 @@ def hidden_by(vault: Path) -> Path | None:
     """Return the file that Ansible would no longer read if a vault's directory were created, such as group_vars/all.yml."""
     directory, entity = _scope(vault)
     return None if not directory or vault.parent.is_dir() else next(_variable_files(directory, [entity]), None)
+
+
+def hiding_problem(vault: Path, hidden: Path) -> str:
+    """Return the message for a file that `hidden_by` has found."""
+    return (
+        f"Secrets belong in {shown(vault)}, but that directory would hide {shown(hidden)} from Ansible. "
+        f"Move the file to {shown(vault.with_name('main.yml'))}."
+    )
 
 
 def _scope(file: Path) -> tuple[Path | None, str]:

@@ -87,10 +87,7 @@ rules:
     allowed: a name of lower-case letters, digits, _ and -. If pki_private_ca is true, it must differ from pki_group
   - variable: pki_ca_passphrase
     that: not pki_private_ca or pki_ca_passphrase is defined
-    problem: is not set
-    allowed: >-
-      a random value of at least 24 characters. To generate it, refer to vault_pki_ca_passphrase in main.yml as for the other secrets, add
-      that name to vault.yml.example, and run `celery-stack secrets`
+    allowed: the passphrase of the private CA
   - variable: pki_ca_directory
     that: not pki_private_ca or __pki.ca_file is not file or __pki.ca_key is file
     problem: contains ca.crt, but no ca.key
