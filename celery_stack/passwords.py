@@ -10,7 +10,7 @@ import getpass
 import os
 import re
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -21,18 +21,24 @@ from .project import UsageError, setting
 from .runner import Request
 
 VAULT = ("-J", "--ask-vault-pass", "--ask-vault-password")
+VAULT_SOURCES = ("--vault-id", "--vault-password-file", "--vault-pass-file")
 CONNECTION = ("-k", "--ask-pass")
 BECOME = ("-K", "--ask-become-pass")
 
 
 def separated(options: list[str]) -> Iterator[str]:
-    """Yield the options with combined flags (`-KJ`) split, and `--vault-id X` as a single word."""
+    """Yield the options with combined flags (`-KJ`) split, and an option such as `--vault-id X` as a single word."""
     words = iter(options)
     for word in words:
         if re.fullmatch(r"-[JKkbvCD]+", word):
             yield from (f"-{letter}" for letter in word[1:])
         else:
-            yield f"{word}={next(words, '')}" if word == "--vault-id" else word
+            yield f"{word}={next(words, '')}" if word in VAULT_SOURCES else word
+
+
+def vault_options(options: Sequence[str]) -> list[str]:
+    """Return the options that supply a vault password."""
+    return [word for word in separated(list(options)) if word in VAULT or word.partition("=")[0] in VAULT_SOURCES]
 
 
 def without_prompts(options: list[str], folder: Path) -> list[str]:

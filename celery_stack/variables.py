@@ -26,7 +26,7 @@ Changes = dict[str, "tuple[str, Storage] | None"]
 variables = DefaultingGroup("variables", help="List, set, import or remove the application's environment variables. The default is `list`.")
 
 
-def _report(site: Site, changes: Changes, outcome: Outcome) -> None:
+def _report(site: Site, changes: Changes, outcome: Outcome, arguments: list[str]) -> None:
     states = {None: "set", True: "set, encrypted", False: "set in the vault, not encrypted"}
     lines = [f"{name}: {states[outcome.secrets.get(name)] if change else 'removed'}" for name, change in changes.items()]
     click.echo("\n".join(lines) if outcome.is_changed else "Nothing was changed.")
@@ -34,7 +34,7 @@ def _report(site: Site, changes: Changes, outcome: Outcome) -> None:
         encrypt = f"{workflows.typed('vault', site, from_make=False)} encrypt"
         click.echo(f"Warning: {outcome.vault} is not encrypted. Before you commit it, run: {encrypt}", err=True)
     if outcome.is_changed:
-        click.echo(f"To apply this, run: {workflows.typed('deploy', site, from_make=False)}")
+        click.echo(f"To apply this, run: {workflows.typed('deploy', site, from_make=False, arguments=arguments)}")
 
 
 def _command(name: str) -> Callable[[Callable[..., Changes | None]], click.Command]:
@@ -46,12 +46,13 @@ def _command(name: str) -> Callable[[Callable[..., Changes | None]], click.Comma
         @functools.wraps(function)
         def run(application: str, **given: Any) -> None:
             workflows.require_inventory(site := site_from(given))
-            with direct.variables(site, ansible_options.words(given), application) as opened:
+            arguments = ansible_options.words(given)
+            with direct.variables(site, arguments, application) as opened:
                 changes = function(opened, **{key: value for key, value in given.items() if not key.startswith("ansible_")})
                 if changes is None:
                     return
                 outcome = opened.change(changes)
-            _report(site, changes, outcome)
+            _report(site, changes, outcome, arguments)
 
         return run
 

@@ -20,7 +20,7 @@ from ..plugins.plugin_utils import paths
 from ..plugins.plugin_utils.operations.options import Unreachable
 from ..plugins.plugin_utils.operations.registry import OPERATIONS
 from . import direct, init, project, runner
-from .passwords import asked_once
+from .passwords import asked_once, vault_options
 from .project import Site, UsageError
 from .runner import LOCALHOST, Request, play, playbook, variables
 
@@ -217,6 +217,7 @@ def _limited_to_application(request: Request) -> Request:
 
 def _deploy(request: Request) -> int:
     started, site = time.monotonic(), request.site
+    given = request.arguments
     with asked_once(request) as request:
         request = _limited_to_application(request)
         # With the tags of site.yml, the other playbooks would skip all their tasks.
@@ -253,8 +254,8 @@ def _deploy(request: Request) -> int:
         steps = {"ssh": shell} | steps | {"destroy": "remove the lab hosts"}
     print("\nNext steps:")
     for name, purpose in steps.items():
-        print(f"  {typed(name, site, request.from_make)}{' ' * (13 - len(name))}{purpose}")
-    print(f"  To send one of your tasks: {typed('exec', site, from_make=False)} celery call TASK --args '[1, 2]'")
+        print(f"  {typed(name, site, request.from_make, given)}{' ' * (13 - len(name))}{purpose}")
+    print(f"  To send one of your tasks: {typed('exec', site, from_make=False, arguments=given)} celery call TASK --args '[1, 2]'")
     minutes, seconds = divmod(round(time.monotonic() - started), 60)
     print(f"\nDeployed in {minutes} min {seconds} s. Full Ansible log: {log}")
     return 0
@@ -285,12 +286,14 @@ def _maintain(request: Request) -> int:
     return status or verdict
 
 
-def typed(name: str, site: Site, from_make: bool) -> str:
-    """Return a command for the same site, in the form that the operator has used."""
+def typed(name: str, site: Site, from_make: bool, arguments: Sequence[str] = ()) -> str:
+    """Return a command for the same site, in the form that the operator has used, with the vault options among Ansible's `arguments`."""
+    options = vault_options(arguments)
     if not from_make:
-        return shlex.join([paths.program(), *site.selector, name])
+        return shlex.join([paths.program(), *site.selector, name, *options])
     option, value = site.selector
-    return shlex.join(["make", name, f"{'ENV' if option == '-e' else 'INVENTORY'}={value}"])
+    further = [f"ARGS={shlex.join(options)}"] if options else []
+    return shlex.join(["make", name, f"{'ENV' if option == '-e' else 'INVENTORY'}={value}", *further])
 
 
 def ssh(site: Site, host: str, arguments: Sequence[str] = (), *, words: Sequence[str] = (), from_make: bool = False) -> int:

@@ -23,7 +23,7 @@
           - pki_ca_passphrase | default('') | string | length >= 24
         fail_msg: >-
           The private CA requires hosts in the group pki, pki_private_ca: true, and a pki_ca_passphrase of at least 24 characters.
-          `{{ 'secrets' | celery_platform.stack._command }}` generates the passphrase.
+          With hosts in that group, `{{ 'secrets' | celery_platform.stack._command }}` generates a missing passphrase.
         quiet: true
 
     - name: Check that there is a CA to replace

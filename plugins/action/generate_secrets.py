@@ -217,9 +217,9 @@ class ActionModule(ActionBase):
         label = parse_vaulttext_envelope(content)[3]
         label = None if label == constants.DEFAULT_VAULT_IDENTITY else label
         named = f"--vault-id {label}@" if label else "--vault-password-file "
-        how = f'Pass its password with ARGS=--ask-vault-pass or ARGS="{named}FILE"'
-        if paths.INSTALLED:
-            how = f"Pass its password with --ask-vault-pass or {named}FILE"
+        how = f"Pass its password with --ask-vault-pass or {named}FILE"
+        if not paths.INSTALLED:
+            how += ' (for make, in ARGS="…")'
         if not library.secrets:
             raise AnsibleActionFail(f"{path} is encrypted{f' with the vault ID {label}' if label else ''}. {how}. Nothing was changed.")
         try:

@@ -54,6 +54,7 @@ from ansible import context
 from ansible.plugins.callback.default import CallbackModule as Default
 from ansible.utils.color import ANSIBLE_COLOR
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.text import duration, printable
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import localized
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import outcome, outcome_text, recording, run_state
 
 #: Columns of a part's name.
@@ -253,6 +254,7 @@ class CallbackModule(Default):
 
     def _report(self, result: Any, what: str, text: str) -> None:
         self._failed = self._part_failed = self._did_something = True
+        text = localized(text)
         if self._summary:
             self._summary["failures"].append({"host": result.host.get_name(), "task": task_name(result.task), "message": text})
         if not self._plain:

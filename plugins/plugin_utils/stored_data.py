@@ -11,7 +11,7 @@ from ..module_utils.host.text import counted
 from ..module_utils.releases import deployed_revision
 from ..module_utils.storage import storage_rules
 from ..module_utils.storage.stored_items import SET_ASIDE
-from .commands import command
+from .commands import command, localized
 from .inventories.hostvars import facts_of, variable_of
 
 Facts = Mapping[str, Any]
@@ -19,7 +19,7 @@ Facts = Mapping[str, Any]
 GROUPS = {"redis": (("redis", "redis_sentinel"), "redis_address"), "rabbitmq": (("rabbitmq",), "rabbitmq_address")}
 NOUNS = {"queued": "queued task", "scheduled": "scheduled task", "unacknowledged": "unacknowledged task", SET_ASIDE: "set-aside task"}
 #: Follows the remedy of a finding that includes set-aside tasks, because waiting does not resolve it.
-SET_ASIDE_REMEDY = " Set-aside tasks stay until you run `celery-platform backlog replay NAME` or `celery-platform backlog delete NAME`."
+SET_ASIDE_REMEDY = " Set-aside tasks stay until you run `celery-stack backlog replay NAME` or `celery-stack backlog delete NAME`."
 #: Tasks of each queue whose content is read when the counts alone decide, and by `celery-stack status`.
 SAMPLE = 200
 #: The Redis database of the broker, unless celery_app_broker_url names another.
@@ -175,7 +175,8 @@ def _findings(plan: Facts, answers: Sequence[Facts], backups: Facts) -> Iterator
             found.append(f"possibly {unknown} that cannot be inspected")
     for (description, remedy), found in evidence.items():
         if affected_items := ", ".join(found):
-            yield f"{description}. Affected: {affected_items}. {remedy}{SET_ASIDE_REMEDY if NOUNS[SET_ASIDE] in affected_items else ''}"
+            set_aside = SET_ASIDE_REMEDY if NOUNS[SET_ASIDE] in affected_items else ""
+            yield f"{description}. Affected: {affected_items}. {localized(remedy + set_aside)}"
     for key in sorted(set(plan["before"]["key_ids"]) - set(plan["after"]["key_ids"]) if plan["after"] else ()):
         if files := [name for name, needed in backups.items() if needed is None or key in needed]:
             yield (

@@ -114,7 +114,7 @@ def test_undrain_starts_the_other_services_if_one_fails(node: Node) -> None:
             shown, code = node.type_make("undrain HOST=quickstart")
             assert code != 0, shown
             assert "these services failed to start: celery-orders-worker@batch.service." in shown
-            assert "celery-stack rollback" in shown
+            assert re.search(r"`\S*celery-stack .+ rollback`", shown), shown
             assert all(node.host.service(f"celery-orders-{name}").is_running for name in ("worker@critical", "worker@default", "beat"))
     finally:
         node.host.check_output(f"rm {drop_in} && systemctl daemon-reload")

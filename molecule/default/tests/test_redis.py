@@ -40,7 +40,7 @@ def test_another_password_than_that_of_a_running_redis_is_refused(node: Node) ->
     """Nobody could tell it of the new one."""
     run = node.run_playbook("-e", json.dumps({"redis_requirepass": "q" * 24}), playbook="molecule/combined/redis.yml")
     assert run.returncode != 0
-    assert "To change it without downtime, use celery-stack rotate" in run.stdout
+    assert re.search(r"To change it without downtime, use `\S*celery-stack .*rotate`", run.stdout)
     assert node.redis_admin().ping()
 
 

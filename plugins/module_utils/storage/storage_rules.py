@@ -24,7 +24,7 @@ LISTED = 10
 #: A rollback cannot change the code of its target, and purging would delete work that a fixed release can still do.
 ROLLBACK_REMEDY = (
     "Continuing as described below deletes nothing: dead letters are kept, and waiting tasks that this release cannot run become dead "
-    "letters. After you deploy a fixed release, run `celery-platform dead-letters replay --all --task NAME`."
+    "letters. After you deploy a fixed release, run `celery-stack dead-letters replay --all --task NAME`."
 )
 
 
@@ -125,7 +125,8 @@ def _locations(before: Profile, after: Profile, moving: bool) -> Iterator[Change
         description = "celery_broker changes to rabbitmq, which cannot hold set-aside tasks"
         yield Change("tasks", description, "Keep Redis until none is left.", lambda row: bool(row["kind"] == SET_ASIDE))
     elif not switches and not after.broker.holds_data_of(before.broker):
-        remedy = "Stop the producers and let the workers finish first, or continue and then run `celery-platform move-tasks --from URL`."
+        move = "`celery-stack exec celery-platform move-tasks --from URL`"
+        remedy = f"Stop the producers and let the workers finish first, or continue and then run {move}."
         yield Change("tasks", f"The broker changes from {before.broker} to {after.broker}", remedy, lambda _: True)
     if before.backend.servers and not after.backend.holds_data_of(before.backend):
         remedy = "Keep the result backend (celery_app_result_backend) until the results have expired."

@@ -10,7 +10,7 @@ from typing import Any
 from ansible import context
 from ansible.errors import AnsibleError
 
-from ..commands import command
+from ..commands import command, localized
 from ..inventories import inventory_layout
 from ..model_inputs import REFERENCE
 from ..paths import ROLES, shown
@@ -77,7 +77,7 @@ class Report:
         """
         if has_alias(name) and PREFIX + name in self._variables.raw and name not in self._play_variables:
             name = PREFIX + name
-        problem = f"{name} {finding}.\n    File: {self._place(set_by or name, file)}\n    Allowed: {allowed}"
+        problem = localized(f"{name} {finding}.\n    File: {self._place(set_by or name, file)}\n    Allowed: {allowed}")
         if problem not in self.problems:
             self.problems.append(problem)
 

@@ -12,6 +12,7 @@ from ansible.errors import AnsibleError
 from ansible.parsing.dataloader import DataLoader
 from ansible.template import trust_as_template
 
+from ..commands import localized
 from ..paths import ROLES
 from ..rules import expanded, template_from
 from ..setting_types import SECRET_NAME
@@ -54,7 +55,7 @@ class RuleCheck:
         """Report the `warnings` and `rules` whose conditions are false. Conditions on unusable variables are skipped."""
         for warning in content.get("warnings", []):
             if self._variables.is_usable(_condition(warning)) and not self._templar.evaluate_conditional(warning["that"]):
-                self._report.warnings.append(self._text(warning, "text"))
+                self._report.warnings.append(localized(self._text(warning, "text")))
         for rule in map(expanded, content.get("rules", [])):
             if self._variables.is_usable(_condition(rule)):
                 self._check(rule)

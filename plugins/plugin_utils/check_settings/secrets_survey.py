@@ -15,6 +15,7 @@ from ansible.vars.manager import VariableManager
 
 from ..inventories.hostvars import assigned_hosts
 from ..inventories.vault_files import file_of
+from ..model_inputs import OVERRIDES
 from ..paths import COLLECTION
 from ..variable_names import PREFIX, aliased, has_alias
 from .report import Report
@@ -66,7 +67,10 @@ class _Inventory:
         self._inventory.reconcile_inventory()
         self._manager = VariableManager(loader, self._inventory)
         # It registers itself with the manager.
-        HostVars(self._inventory, self._manager, loader)
+        self._hostvars = HostVars(self._inventory, self._manager, loader)
+        # The run's stored values of the model belong to another inventory, and must not get the stand-ins.
+        for host in self.hosts:
+            self._manager.set_host_variable(host, OVERRIDES, {})
         play = {"hosts": GROUP, "roles": [f"{COLLECTION}.site"], "vars": WITHOUT_HOSTS}
         self._play = Play.load(play, variable_manager=self._manager, loader=loader)
 
@@ -87,7 +91,7 @@ class _Inventory:
 
     def applications(self) -> dict[str, str]:
         """Return the application of each host that names one."""
-        hostvars = HostVars(self._inventory, self._manager, self._loader)
+        hostvars = self._hostvars
         return {host: str(hostvars[host]["celery_app_name"]) for host in self.hosts if "celery_app_name" in hostvars[host]}
 
 

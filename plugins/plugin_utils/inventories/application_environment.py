@@ -18,7 +18,7 @@ from ..model.inputs import leaves
 from ..paths import shown
 from . import git_guard, vault_keys
 from .variable_files import EditError, VariableFile
-from .vault_files import EXAMPLE, hidden_by
+from .vault_files import EXAMPLE, hidden_by, hiding_problem
 from .yaml_values import TEMPLATE, Encrypted, Verbatim
 
 PLAIN, SECRET = "celery_app_environment", "celery_app_secret_environment"
@@ -162,10 +162,7 @@ class ApplicationEnvironment:
         """The key for encrypting the vault's new values inline, or None. For a new vault, this also chooses the whole file's key."""
         is_new = not self.vault.path.exists()
         if is_new and (hidden := hidden_by(self.vault.path)):
-            raise EditError(
-                f"Secrets belong in {shown(self.vault.path)}, but that directory would hide {shown(hidden)} from Ansible. "
-                f"Move the file to {shown(self.vault.path.with_name('main.yml'))}."
-            )
+            raise EditError(hiding_problem(self.vault.path, hidden))
         if self.vault.key:
             return None
         locked = []

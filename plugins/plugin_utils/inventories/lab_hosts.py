@@ -13,6 +13,7 @@ from typing import Any
 
 from ansible.errors import AnsibleError
 
+from ..commands import localized
 from ..paths import shown
 from .hostvars import assigned_hosts
 from .inventory_layout import Environment
@@ -75,7 +76,7 @@ class Lab:
     @staticmethod
     def _refuse(problems: list[str]) -> None:
         if problems:
-            raise AnsibleError("\n".join([*problems, f"No host was contacted. {ADVICE}"]))
+            raise AnsibleError(localized("\n".join([*problems, f"No host was contacted. {ADVICE}"])))
 
     def _is_foreign(self, host: str, name: str) -> bool:
         """Return whether a name resolves to an address that is not the lab host's."""

@@ -66,7 +66,7 @@ rules:
       or 'redis' in __common_secrets.unchanged | default([])
     problem: differs from the password of the {{ __redis.package }} that is running on {{ inventory_hostname }}
     allowed: >-
-      the server's current password. To change it without downtime, use celery-stack rotate. If it is lost,
+      the server's current password. To change it without downtime, use `celery-stack rotate`. If it is lost,
       stop Redis and Sentinel on all hosts
       (systemctl stop {{ __redis.package }} {{ __redis_sentinel.package }}) and run the playbook again
   - variable: redis_implementation
@@ -82,7 +82,7 @@ rules:
     that: __redis.state_of_other not in __probe.paths
     allowed: >-
       {{ __redis.other }}, because {{ inventory_hostname }} already uses it and its data cannot be migrated. To switch and start empty,
-      wait until all queues are empty (celery-stack status), stop the server (systemctl disable --now {{ __redis.other }}-server), move
+      wait until all queues are empty (`celery-stack status`), stop the server (systemctl disable --now {{ __redis.other }}-server), move
       everything out of /var/lib/{{ __redis.other }}, and run the playbook again
   - {variable: redis_port, range: [1, 65535]}
   - variable: redis_port
