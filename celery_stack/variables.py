@@ -74,6 +74,7 @@ def _list(opened: Variables, as_json: bool) -> None:
 @click.option("--plain", is_flag=True, help="Keep all values out of the vault.")
 def _set(opened: Variables, assignments: tuple[str, ...], file: IO[bytes] | None, plain: bool) -> Changes:
     """Set variables. A NAME without a value is a secret, which is read from a prompt, a file or standard input."""
+    from ..plugins.plugin_utils.commands import command
     from ..plugins.plugin_utils.inventories.application_environment import Storage
 
     parts = [assignment.partition("=") for assignment in assignments]
@@ -83,7 +84,8 @@ def _set(opened: Variables, assignments: tuple[str, ...], file: IO[bytes] | None
     secrets = [name for name, equals, _ in parts if not equals]
     file = file or (sys.stdin.buffer if secrets and not sys.stdin.isatty() else None)
     if file and len(secrets) != 1:
-        raise UsageError("A file or standard input holds the value of one NAME. For several, use `celery-stack variables import`.")
+        advice = command(f"variables import {'-' if file is sys.stdin.buffer else 'FILE'}")
+        raise UsageError(f"A file or standard input holds the value of one NAME. For several, give NAME=VALUE lines to `{advice}`.")
     for name in secrets:
         value = _read_value(file) if file else click.prompt(name, hide_input=True, err=True)
         changes[name] = value, Storage.PLAIN if plain else Storage.SECRET
