@@ -19,6 +19,7 @@ import yaml
 from ansible import context
 from ansible.parsing.vault import VaultLib, VaultSecret
 from ansible.utils.context_objects import CLIArgs
+from ansible.utils.vars import load_options_vars
 
 from support import REPOSITORY
 from support.advice import printed_command
@@ -84,6 +85,8 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Project:
     monkeypatch.setenv("ANSIBLE_SSH_COMMON_ARGS", "-F none -o ProxyCommand=false")
     monkeypatch.chdir(folder)
     monkeypatch.setattr(context, "CLIARGS", CLIArgs({"inventory": [str(folder / "shop")]}))
+    # Ansible remembers the first command line that it has seen.
+    monkeypatch.setattr(load_options_vars, "options_vars", None, raising=False)
     return Project(folder)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shlex
 import signal
 import subprocess
 import sys
@@ -16,6 +17,7 @@ import yaml
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.audit_log import Store
 
 from support import REPOSITORY
+from support.advice import printed_command
 from support.waiting import wait_for
 
 #: Waits on the first host until the test creates `<name>.go`.
@@ -179,6 +181,16 @@ def test_unlock_stops_the_holder_and_is_recorded(site, watched):
     assert (code != 0, site.changed()) == (True, set())
     assert "was removed or taken by another run" in output
     assert site.outcomes() == [("ci", "stopped"), ("ops", "succeeded")]
+
+
+def test_advised_command_removes_the_lock(site):
+    site.hold("ci")
+    refusal = site.run("ops", [LOCK, CHANGE])[1]
+
+    unlock = subprocess.run(shlex.split(printed_command(refusal, "To remove the lock now")), cwd=REPOSITORY, input=b"", capture_output=True)
+
+    assert unlock.returncode == 0, unlock.stdout + unlock.stderr
+    assert (site.run("ops", [LOCK, CHANGE])[0], site.changed()) == (0, {"ops"})
 
 
 @pytest.mark.slow

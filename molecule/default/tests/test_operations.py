@@ -91,7 +91,7 @@ def test_a_drained_host_finishes_its_tasks_and_takes_no_more(node: Node, orders:
     assert waiting.state == "PENDING"
     shown, code = node.type_make("status ARGS=--extra-vars=status_all=true")
     assert code == 0, shown
-    assert re.search(r"^default +\d+ +\d+ +0 +waiting for `\S*celery-stack .+ undrain`$", shown, re.MULTILINE), shown
+    assert re.search(r"^default +\d+ +\d+ +0 +waiting for `\S*celery-stack .+ undrain quickstart`$", shown, re.MULTILINE), shown
     assert re.search(r"celery-orders-worker@default +drained +since \S+ \S+ UTC, by \w+$", shown, re.MULTILINE), shown
 
     shown, code = node.type_make("undrain HOST=quickstart")

@@ -127,7 +127,7 @@ def test_operators_drain_survives_an_upgrade(node, orders):
         waiting = orders.send_task("orders.tasks.update_stock", ("tea", 1))
         shown, code = node.type_make("upgrade")
         assert code == 0, shown
-        assert re.search(r"^default +\d+ +\d+ +0 +waiting for `\S*celery-stack .+ undrain`$", shown, re.MULTILINE), shown
+        assert re.search(r"^default +\d+ +\d+ +0 +waiting for `\S*celery-stack .+ undrain quickstart`$", shown, re.MULTILINE), shown
         assert "Restarted: no services" in shown
         assert waiting.state == "PENDING"
     finally:

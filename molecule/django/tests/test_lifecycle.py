@@ -1,12 +1,15 @@
 """A Django project goes through a second release and each routine operation. The tests share the host, and run in order."""
 
 import json
+import shlex
 import subprocess
 import uuid
 
 import pytest
 import yaml
 
+from support import REPOSITORY
+from support.advice import printed_command
 from support.waiting import wait_for
 
 testinfra_hosts = ["ansible://celery_worker"]
@@ -35,6 +38,12 @@ def stack(node, line):
     run = node.celery_stack(*line.split())
     assert run.returncode == 0, run.stdout[-5000:] + run.stderr
     return run.stdout
+
+
+def follow(node, output, after):
+    """Run the command that follows a text in the output. It names the inventory itself."""
+    run = subprocess.run(shlex.split(printed_command(output, after)), cwd=REPOSITORY, input="", capture_output=True, text=True)
+    assert run.returncode == 0, run.stdout[-5000:] + run.stderr
 
 
 def send(node, countdown=None):
@@ -145,13 +154,14 @@ def test_pause_outlasts_a_rollback(node):
 def test_tasks_of_a_drained_host_survive_backup_and_restore(node, alerts):
     stack(node, "drain app1")
     queued = send(node)
+    status = node.celery_stack("status", "--all").stdout
     stack(node, "backup")
     assert redis(node, f"AUTH {secret(node, 'redis_requirepass')}", "EXISTS shop:celery", "FLUSHALL") == ["OK", "1", "OK"]
 
     stack(node, "restore --yes")
     assert redis(node, f"AUTH {secret(node, 'redis_requirepass')}", "EXISTS shop:celery") == ["OK", "0"]
     stack(node, "dead-letters replay --all --reason restored --yes")
-    stack(node, "undrain app1")
+    follow(node, status, "waiting for `")
 
     assert greeting(node, queued) == "Hello"
     wait_for("the shutdown alert", lambda: alerts.contains("Stopped on request"), every=2, why=lambda: alerts.content_string)
@@ -188,5 +198,15 @@ def test_rotation_replaces_the_passwords_and_keeps_the_release(node):
 
     logins += [f"AUTH {user} {secret(node, name)}" for user, name in names.items()]
     assert [redis(node, login) == ["OK"] for login in logins] == [False, False, True, True]
+    assert greeting(node, send(node)) == "Hello"
+    stack(node, "status")
+
+
+@pytest.mark.slow
+def test_advised_command_starts_a_stopped_worker(node):
+    node.host.check_output("systemctl stop celery-shop-worker@default")
+
+    follow(node, node.celery_stack("status").stdout, "Next: ")
+
     assert greeting(node, send(node)) == "Hello"
     stack(node, "status")

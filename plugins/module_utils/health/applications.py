@@ -48,8 +48,8 @@ class Application:
 
     #: Empty if the deployment has only one application.
     label: str = ""
-    #: The queues whose workers are all drained.
-    drained: Collection[str] = ()
+    #: For each queue whose workers are all drained, the command that undrains one of their hosts.
+    drained: Mapping[str, str] = field(default_factory=dict)
     #: The number of running workers that should consume each queue.
     consumers: Mapping[str, int] = field(default_factory=dict)
     #: For each beat host, whether it is drained; None if the hosts are unknown.
@@ -66,7 +66,6 @@ class Application:
     is_patient: bool = False
     #: The Unix times at which recent deploys and rollbacks started and ended.
     deploys: Sequence[tuple[float, float]] = ()
-    undrain_command: str = "celery-stack undrain"
 
     def check(self, result: Mapping[str, Any], now: float) -> tuple[list[Row], list[Finding]]:
         """Return the rows of the table of queues and the findings, from the result of `celery-platform queues --json`."""
@@ -111,7 +110,7 @@ class Application:
         if queue["consumers"] != 0 or not queue["waiting"]:
             return ""
         if queue["name"] in self.drained:
-            return f"waiting for `{self.undrain_command}`"
+            return f"waiting for `{self.drained[queue['name']]}`"
         # RabbitMQ counts the consumers itself, and reports no scheduled tasks.
         return "" if queue["name"] in self.solo and queue.get("scheduled") is not None else NO_CONSUMER
 

@@ -58,7 +58,8 @@ class _Inventory:
 
     def __init__(self, sources: Sequence[Path], loader: Any) -> None:
         self._loader = loader
-        self._inventory = InventoryManager(loader, list(map(str, sources)))
+        self._sources = list(map(str, sources))
+        self._inventory = InventoryManager(loader, self._sources)
         self.hosts = assigned_hosts(self._inventory.get_groups_dict())
         self.has_other_hosts = bool(self._inventory.hosts.keys() - set(self.hosts))
         self._inventory.add_group(GROUP)
@@ -82,6 +83,8 @@ class _Inventory:
     def check(self, host: str) -> tuple[Mapping[str, Any], Report]:
         raw = dict(self._manager.get_vars(play=self._play, host=self._inventory.get_host(host)))
         raw |= {name: trust_as_template(f"{{{{ {PREFIX}{name} }}}}") for name in aliased(raw)}
+        # `celery-stack secrets` runs with the inventory localhost.
+        raw["ansible_inventory_sources"] = self._sources
         templar = Templar(self._loader, raw)
         roles = list(templar.template(raw["site_roles"]))
         variables = HostVariables(templar, raw, roles)

@@ -89,12 +89,13 @@ class Expectations:
         """Return the expected state of an application. It has the thresholds of the alerts."""
         queues, threshold = self._by_queue(name), partial(read_threshold, self._settings("monitoring"))
         beats = [duty.is_drained for duty in queues.pop("", ())]
+        drained_hosts = {queue: duties[0].machine.name for queue, duties in queues.items() if all(duty.is_drained for duty in duties)}
         # A lab leaves out beat on purpose.
         expects_beat = bool(beats) or not self.fleet.members("lab")
         return Application(
             label=self._label(name),
             beats=beats if expects_beat else None,
-            drained={queue for queue, duties in queues.items() if all(duty.is_drained for duty in duties)},
+            drained={queue: command(f"undrain {host}") for queue, host in drained_hosts.items()},
             consumers={queue: sum(bool(duty.runs and duty.answers) for duty in duties) for queue, duties in queues.items()},
             queue_wait=threshold("prometheus_queue_wait", name, "queue"),
             periodic_grace=threshold("prometheus_periodic_grace", name, "entry"),
@@ -102,7 +103,6 @@ class Expectations:
             longest_set_aside=threshold("prometheus_longest_set_aside"),
             beat_interval=self.fleet.host().model.prometheus.beat_interval,
             solo={queue for queue, duties in queues.items() if any(duty.runs and not duty.answers for duty in duties)},
-            undrain_command=command("undrain"),
         )
 
     def groups(self, queues: Sequence[Row]) -> list[Group]:

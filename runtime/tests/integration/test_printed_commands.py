@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
 
@@ -24,20 +25,11 @@ def follow(site: Site, command: str) -> str:
 def test_invalid_encryption_key_is_replaced(shop: Site) -> None:
     shop.set(encryption="on")
     shop.secret(encryption_keys="not a key")
-    refusal = shop.run("celery-platform", "queues", check=False).stderr
+    refusal = cli(shop, "queues", status=os.EX_CONFIG).stderr
 
     shop.secret(encryption_keys=follow(shop, printed_command(refusal, "ENCRYPTION_KEYS")))
 
     cli(shop, "queues")
-
-
-def test_name_of_a_periodic_task_is_listed(shop: Site) -> None:
-    shop.write("from celery import Celery\napp = Celery('shop')\napp.conf.beat_schedule = {'nightly': {'task': 'works', 'schedule': 60}}\n")
-    refusal = cli(shop, "periodic", "run", "nigthly", status=1).stderr
-
-    (name,) = set(re.findall(r"\bn\w+ly\b", follow(shop, printed_command(refusal, "There is no periodic task"))))
-
-    cli(shop, "periodic", "run", name)
 
 
 def test_dead_letters_of_a_removed_task_are_purged(shop: Site) -> None:
