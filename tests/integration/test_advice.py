@@ -102,6 +102,20 @@ def test_switch_to_rabbitmq_gets_its_secrets_in_an_encrypted_vault(project: Proj
     assert [secret for secret in project.decrypted().values() if secret in output + project.main.read_text()] == []
 
 
+@pytest.mark.slow
+def test_secret_in_another_inventory_source_is_kept(project: Project) -> None:
+    project.write(ONE_HOST | {"rabbitmq": ["one"]}, vault={}, celery_broker="rabbitmq", rabbitmq_minimum_nodes=1)
+    (common := project.folder / "common/group_vars/all").mkdir(parents=True)
+    (common / "passwords.yml").write_text(yaml.safe_dump(VAULT))
+    (project.folder / "common/hosts.yml").write_text("all: {hosts: {one: }}")
+    preflight = f"ansible-playbook -i common -i shop celery_platform.stack.preflight {WITHOUT_HOSTS}"
+
+    project.follow(project.run(preflight, fails=True), "rabbitmq_cookie is not set")
+
+    project.run(preflight)
+    assert VAULT.keys().isdisjoint(yaml.safe_load(project.vault.read_text()))
+
+
 def test_three_hosts_get_their_secrets(project: Project) -> None:
     project.write(THREE_HOSTS)
 

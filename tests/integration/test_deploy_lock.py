@@ -183,6 +183,7 @@ def test_unlock_stops_the_holder_and_is_recorded(site, watched):
     assert site.outcomes() == [("ci", "stopped"), ("ops", "succeeded")]
 
 
+@pytest.mark.slow
 def test_advised_command_removes_the_lock(site):
     site.hold("ci")
     refusal = site.run("ops", [LOCK, CHANGE])[1]

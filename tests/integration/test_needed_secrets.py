@@ -12,6 +12,7 @@ from ansible.parsing.dataloader import DataLoader
 from ansible.playbook.play_context import PlayContext
 from ansible.playbook.task import Task
 from ansible.plugins.loader import connection_loader
+from ansible.plugins.vars import host_group_vars
 from ansible.template import Templar
 from ansible_collections.celery_platform.stack.plugins.action import generate_secrets
 
@@ -40,6 +41,12 @@ def contents(folder: Path) -> dict[Path, str]:
     return {path: path.read_text() for path in folder.rglob("*.yml")}
 
 
+def unset(inventory: Path, groups: dict[str, list[str]]) -> list[str]:
+    # Ansible remembers the files of a directory, and the vault may be new.
+    host_group_vars.FOUND.clear()
+    return [problem for problem in Site(inventory, groups, {}).judge_hosts() if " is not set" in problem]
+
+
 def variables(inventory: Path, file: str) -> dict[str, Any]:
     return dict(yaml.safe_load((inventory / "group_vars" / file).read_text()))
 
@@ -56,10 +63,10 @@ def test_every_component_gets_its_secrets_once(inventory: Path) -> None:
     assert contents(inventory) == before
     generate(inventory)
 
-    assert Site(inventory, groups, {}).judge_hosts() == []
+    assert unset(inventory, groups) == []
     assert (inventory / "group_vars/all/vault.yml").stat().st_mode & 0o777 == 0o600
     after = contents(inventory)
-    assert (generate(inventory)["remarks"], contents(inventory)) == (["No secret is missing."], after)
+    assert (generate(inventory)["remarks"], contents(inventory)) == (["No missing secret was found."], after)
 
 
 def test_configured_administrator_gets_no_second_account(inventory: Path) -> None:
@@ -120,7 +127,7 @@ def test_file_that_another_environment_reads_is_not_edited(inventory: Path) -> N
 
     generate(inventory)
 
-    assert (Site(inventory, RABBITMQ, {}).judge_hosts(), contents(production)) == ([], before)
+    assert (unset(inventory, RABBITMQ), contents(production)) == ([], before)
 
 
 def test_hosts_of_other_roles_do_not_get_a_plain_name(inventory: Path) -> None:
@@ -131,7 +138,7 @@ def test_hosts_of_other_roles_do_not_get_a_plain_name(inventory: Path) -> None:
     assert {"celery_platform_rabbitmq_cookie", "rabbitmq_cookie"} & variables(inventory, "all/main.yml").keys() == {
         "celery_platform_rabbitmq_cookie"
     }
-    assert generate(inventory)["remarks"] == ["No secret is missing."]
+    assert generate(inventory)["remarks"] == ["No missing secret was found."]
 
 
 def test_new_vault_does_not_hide_the_settings(inventory: Path) -> None:

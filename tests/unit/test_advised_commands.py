@@ -46,6 +46,14 @@ def test_vault_options_are_repeated(monkeypatch: pytest.MonkeyPatch, options: di
     assert command("vault") == "celery-stack -i shop vault"
 
 
+def test_further_inventory_sources_keep_their_order(monkeypatch: pytest.MonkeyPatch) -> None:
+    Path("common").mkdir()
+    Path("shop/lab.yml").write_text("# Written by `make deploy` for hosts that run on this machine\n")
+    run_with(monkeypatch, inventory=["common", "shop", "shop/lab.yml"])
+
+    assert command("secrets") == "celery-stack -i common secrets -i shop"
+
+
 def test_command_from_a_host_is_completed_once(monkeypatch: pytest.MonkeyPatch) -> None:
     run_with(monkeypatch)
     expected = "Run `celery-stack -i shop rollback`, not `celery-stack init`."

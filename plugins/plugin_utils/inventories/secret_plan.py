@@ -72,7 +72,7 @@ class Plan:
         if found.unknown:
             self._remarks.append(f"Not generated, because only you know them: {', '.join(found.unknown)}. Set them in {shown(target.vault)}.")
         if surveys and not (listed or self.names or self._remarks):
-            self._remarks.append("No secret is missing.")
+            self._remarks.append("No missing secret was found.")
 
     def _survey(self, listed: Collection[str]) -> Survey:
         try:

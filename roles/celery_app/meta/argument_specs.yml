@@ -270,7 +270,7 @@ argument_specs:
         description: >-
           Commands to run before a new release starts, such as C(python manage.py migrate). They also run when a command, or the
           application's environment or files, have changed. They run on one host through celery-exec.
-          Quotes group words; for variables, pipes and other shell syntax, use C(sh -c '...').
+          Quotes group words; for several lines, variables, pipes and other shell syntax, use C(sh -ec '...').
         type: list
         elements: str
         default: []

@@ -40,8 +40,8 @@ celery_app_routes:
 # celery_app_result_expires: 86400
 # celery_app_timezone: UTC
 
-# Encrypt task arguments and results (see docs/how-to/operations.md). To generate a key, add vault_celery_app_encryption_keys to
-# vault.yml.example and run `celery-stack secrets`.
+# Encrypt task arguments and results (see docs/how-to/operations.md). To generate a key, uncomment the lines below
+# and run `celery-stack secrets`.
 # celery_app_settings: {encryption: "on"}
 # celery_app_encryption_keys: "{{ vault_celery_app_encryption_keys }}"
 
@@ -96,7 +96,7 @@ redis_backup_recipients: [ssh-ed25519 PASTE-YOUR-PUBLIC-KEY backup@example.org]
 # redis_backup_max_age: 93600
 
 # --- Producers: your services that send tasks, on the hosts in the celery_producer group ------------------------
-# Producers have separate passwords. Add the two vault_ names below to vault.yml.example and run `celery-stack secrets`.
+# Producers have separate passwords. Uncomment the two below and run `celery-stack secrets`.
 # celery_producer_units: [gunicorn.service]
 # celery_producer_rabbitmq_password: "{{ vault_celery_producer_rabbitmq_password }}"
 # celery_producer_redis_password: "{{ vault_celery_producer_redis_password }}"

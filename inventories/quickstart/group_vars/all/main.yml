@@ -35,7 +35,7 @@ celery_worker_list:
     concurrency: 1
 
 # To enable Flower and monitoring, uncomment their groups in hosts.yml and the lines below.
-# Also add the three vault_ names to vault.yml.example.
+# Then run `celery-stack secrets`.
 # celery_monitor_redis_password: "{{ vault_celery_monitor_redis_password }}"
 # redis_exporter_password: "{{ vault_redis_exporter_password }}"
 # monitoring_proxy_users:
