@@ -141,9 +141,9 @@ def test_an_encrypted_file_stays_encrypted_with_its_vault_id(inventory: Path, en
         (
             "prod@first",
             [],
-            'is encrypted with the vault ID prod. Pass its password with --ask-vault-pass or --vault-id prod@FILE',
+            "is encrypted with the vault ID prod. Pass its password with --ask-vault-pass or --vault-id prod@FILE",
         ),
-        ("first", [], 'is encrypted. Pass its password with --ask-vault-pass or --vault-password-file FILE'),
+        ("first", [], "is encrypted. Pass its password with --ask-vault-pass or --vault-password-file FILE"),
         ("prod@first", ["--vault-password-file", "{}/second"], "None of the given vault passwords decrypts"),
     ],
 )

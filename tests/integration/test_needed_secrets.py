@@ -54,7 +54,9 @@ def variables(inventory: Path, file: str) -> dict[str, Any]:
 def test_every_component_gets_its_secrets_once(inventory: Path) -> None:
     groups = RABBITMQ | {group: ["one", "two", "three"] for group in ("redis", "redis_sentinel", "pki")}
     groups |= {"celery_producer": ["two"], "celery_flower": ["three"], "monitoring": ["three"]}
-    settings = WITHOUT_SECRETS | ON_RABBITMQ | {"alertmanager_webhook": "", "celery_app_encryption_keys": "{{ vault_shop_encryption_keys }}"}
+    settings = (
+        WITHOUT_SECRETS | ON_RABBITMQ | {"alertmanager_webhook": "", "celery_app_encryption_keys": "{{ vault_shop_encryption_keys }}"}
+    )
     settings["monitoring_proxy_users"] = [{"name": "operator", "password": "{{ vault_proxy }}"}]
     Site(inventory, groups, {"group_vars/all/main.yml": settings})
     before = contents(inventory)

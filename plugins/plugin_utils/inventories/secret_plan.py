@@ -70,7 +70,9 @@ class Plan:
         if partial := [need.name for need in found.needs if not need.setting and need.name in existing]:
             self._remarks.append(f"Set for only some hosts: {', '.join(partial)}. Move them to {shown(target.vault)}.")
         if found.unknown:
-            self._remarks.append(f"Not generated, because only you know them: {', '.join(found.unknown)}. Set them in {shown(target.vault)}.")
+            self._remarks.append(
+                f"Not generated, because only you know them: {', '.join(found.unknown)}. Set them in {shown(target.vault)}."
+            )
         if surveys and not (listed or self.names or self._remarks):
             self._remarks.append("No missing secret was found.")
 

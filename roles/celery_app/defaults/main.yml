@@ -131,8 +131,8 @@ celery_app_encryption_keys: []
 # the default. An empty value disables these alerts. Store it in the vault.
 celery_app_alert_webhook: "{{ '' if groups['monitoring'] | default([]) else alertmanager_webhook }}"
 # Commands to run before a new release starts, such as `python manage.py migrate`. They also run when a command, or the application's
-# environment or files, have changed. They run on one host through celery-exec. Quotes group words; for variables, pipes and other shell
-# syntax, use `sh -c '...'`.
+# environment or files, have changed. They run on one host through celery-exec. Quotes group words; for several lines, variables, pipes and
+# other shell syntax, use `sh -ec '...'`.
 celery_app_deploy_commands: []
 # Commands that undo the active release's database changes, such as `python manage.py migrate orders 0007`. `celery-stack rollback` runs
 # them on one host, with the active release, before it switches releases.
