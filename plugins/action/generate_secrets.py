@@ -20,11 +20,11 @@ from ansible.errors import AnsibleActionFail, AnsibleError
 from ansible.parsing.vault import VaultLib, is_encrypted, parse_vaulttext_envelope
 from ansible.plugins.action import ActionBase
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import controller, paths
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.check_settings.secrets_plan import Plan
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import command
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories import (
     git_guard,
     inventory_layout,
-    secret_plan,
     text_files,
     unsaved_vaults,
     vault_files,
@@ -141,7 +141,7 @@ class ActionModule(ActionBase):
         missing = [name for name in wanted if present.get(name) is None and name not in elsewhere]
         set_names = {name for name, value in (elsewhere | present).items() if value is not None}
         try:
-            plan = secret_plan.Plan(target, self._sources(), self._loader, missing, set_names, surveys=surveys)
+            plan = Plan(target, self._sources(), self._loader, missing, set_names, surveys=surveys)
         except EditError as error:
             raise AnsibleActionFail(f"{error} Nothing was changed.") from None
         missing += plan.names

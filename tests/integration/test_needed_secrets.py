@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 from typing import Any
 
@@ -69,6 +70,17 @@ def test_every_component_gets_its_secrets_once(inventory: Path) -> None:
     assert (inventory / "group_vars/all/vault.yml").stat().st_mode & 0o777 == 0o600
     after = contents(inventory)
     assert (generate(inventory)["remarks"], contents(inventory)) == (["No missing secret was found."], after)
+
+
+@pytest.mark.parametrize("value", ["short", "", None])
+def test_unusable_password_in_the_settings_is_replaced_as_advised(inventory: Path, value: str | None) -> None:
+    problems = site(inventory, vault={"vault_celery_app_redis_password": SECRET}, redis_requirepass=value).judge_hosts()
+    ((setting, reference),) = re.findall(r'To generate one, set (\w+) to "(.*)"', "\n".join(problems))
+    site(inventory, vault={"vault_celery_app_redis_password": SECRET}, **{setting: reference})
+
+    generate(inventory)
+
+    assert Site(inventory, ONE_HOST, {}).judge_hosts() == []
 
 
 def test_configured_administrator_gets_no_second_account(inventory: Path) -> None:

@@ -15,7 +15,7 @@ from ..inventories import inventory_layout
 from ..model_inputs import REFERENCE
 from ..paths import ROLES, shown
 from ..setting_types import SECRET_NAME
-from ..variable_names import PREFIX, all_options, has_alias, role_options
+from ..variable_names import PREFIX, all_options, has_alias, role_options, settings_among
 from .generated_secrets import is_chosen_here, is_generated, vault_references
 from .locations import defining_file
 from .secret_values import EXTERNAL_SECRETS, MIN_SECRET_LENGTH
@@ -110,18 +110,28 @@ class Report:
             allowed = allowed_values(needed_by if needed_by and not is_setting else name)
         self.add(name, "is not set", allowed)
 
-    def secret_remedy(self, setting: str, path: str) -> str:
-        """Return the allowed values and the fix for an unusable secret at a path in a setting."""
+    def secret_remedy(self, setting: str, path: str, origin: str = "") -> str:
+        """Return the allowed values and the fix for an unusable secret at a path in a setting.
+
+        `origin` is the inventory's variable that holds the secret's text. Settings that derive from it get the same remedy.
+        """
+        variables = self._variables
         if setting in EXTERNAL_SECRETS:
             return allowed_values(setting)
-        if not is_chosen_here(setting, self._variables):
+        if origin in all_options():
+            setting = path = origin
+        elif origin and not origin.startswith("vault_"):
             return RANDOM_VALUE
+        name = origin if origin.startswith("vault_") else dict(vault_references(setting, variables)).get(path)
         run = f"run `{command('secrets')}`"
-        name = dict(vault_references(setting, self._variables)).get(path)
         if name is None:
+            if setting not in settings_among(variables.inventory_names()) or not is_chosen_here(setting, variables):
+                return RANDOM_VALUE
             new_name = "vault_" + re.sub(r"\W+", "_", path)
             return f'{RANDOM_VALUE}. To generate one, set {path} to "{{{{ {new_name} }}}}", and {run}'
-        if self._variables.raw.get(name) is not None:
+        if not is_generated(name, variables):
+            return RANDOM_VALUE
+        if variables.raw.get(name) is not None:
             return f"{RANDOM_VALUE}. To generate one, remove {name} from the vault, and {run}"
         self.generated_secrets.append(name)
         return f"{RANDOM_VALUE}. To generate one, {run}"

@@ -113,7 +113,7 @@ def check_secrets(values: dict[str, Any], variables: HostVariables, report: Repo
             finding = secret_problem(secret, is_external=is_external)
             if finding:
                 origin = _origin(secret, variables)
-                report.add(origin or path, finding, report.secret_remedy(setting, path), set_by=origin or setting)
+                report.add(origin or path, finding, report.secret_remedy(setting, path, origin), set_by=origin or setting)
 
 
 def _origin(secret: Any, variables: HostVariables) -> str:

@@ -14,7 +14,8 @@ rules:
       is true, but these packages have not been vendored for {{ inventory_hostname }}: {{ __packages_lacking | join(', ') }}
     file: "none, `celery-stack vendor` writes {{ __packages.destination | relpath }}.tar"
     allowed: >-
-      true only after you run `celery-stack vendor`. Run it again whenever you add a host, or change a host's roles or Debian release
+      true only after you run `celery-stack {{ __site_environment.option }} vendor`. Run it again whenever you add a host,
+      or change a host's roles or Debian release
   - variable: packages_sources
     found: packages_sources | reject('match', '^deb (\[[^]"]+\] )?[a-z0-9+]+:\S+ \S+') | map('regex_replace', '://[^/]*@', '://')
     allowed: lines in sources.list(5) format, such as `deb https://mirror.example.org/debian trixie main`

@@ -8,11 +8,11 @@ from typing import Any
 
 from ansible.errors import AnsibleError
 
-from ..check_settings.secrets_survey import Need, Survey, survey
+from ..inventories import vault_files
+from ..inventories.inventory_layout import from_sources
+from ..inventories.variable_files import EditError, VariableFile
 from ..paths import shown
-from . import vault_files
-from .inventory_layout import from_sources
-from .variable_files import EditError, VariableFile
+from .secrets_survey import Need, Survey, survey
 
 _UNCHECKED = "The inventory may need more secrets than vault.yml.example lists. It was not checked, because"
 
