@@ -52,6 +52,7 @@ def variables(inventory: Path, file: str) -> dict[str, Any]:
     return dict(yaml.safe_load((inventory / "group_vars" / file).read_text()))
 
 
+@pytest.mark.slow
 def test_every_component_gets_its_secrets_once(inventory: Path) -> None:
     groups = RABBITMQ | {group: ["one", "two", "three"] for group in ("redis", "redis_sentinel", "pki")}
     groups |= {"celery_producer": ["two"], "celery_flower": ["three"], "monitoring": ["three"]}
