@@ -1,5 +1,5 @@
 ---
-# Fills the vault.yml of an inventory with random values for the names in vault.yml.example, and for the passwords that the preflight misses.
+# Fills the vault.yml of an inventory with random values for the names in vault.yml.example, and for the passwords that it needs.
 # What is there already stays, and an encrypted file stays encrypted. `celery-stack secrets` names the inventory itself, so that this
 # play, and not Ansible, opens its vault, and can say how.
 - name: Create missing secrets
