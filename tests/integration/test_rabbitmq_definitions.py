@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 from uuid import uuid4
 
+import amqp
 import pytest
 from amqp import Message
 from amqp.exceptions import AccessRefused, NotAllowed, PreconditionFailed
@@ -31,7 +32,7 @@ from celery_platform._brokers.pauses.rabbitmq_store import RabbitPauses
 from celery_platform._brokers.rabbitmq import delays, transport
 from celery_platform._brokers.routing import declared_queue
 from celery_platform._control.revoke_stores import RabbitRevokes
-from celery_platform._core.layout import OUTCOMES
+from celery_platform._core.layout import OUTCOMES, pause_receipt
 from celery_platform._dead_letters.rabbitmq_store import RabbitStore
 from celery_platform._resilience import rabbitmq_lanes
 from celery_platform.settings import Settings
@@ -245,6 +246,17 @@ def test_only_managed_obsolete_objects_are_removed(define: Define, control: Cont
     assert sorted(item["user"] for item in definitions(control, "own")["permissions"]) == ["orders", "own"]
     assert [item["name"] for item in definitions(control, "own")["policies"]] == ["celery-platform-old"]
     assert sorted(item["name"] for item in definitions(control, "shop")["policies"]) == [*POLICIES, "own"]
+
+
+@only_in_test_all
+def test_pause_receipt_ends_with_its_queue(define: Define, control: Control, channel: Callable[..., Any]) -> None:
+    define(USERS, {"receipts": ["default", "old"]})
+    with closing(channel("orders", "receipts")) as one:
+        for queue in ("default", "old"):
+            amqp.Channel.exchange_declare(one, pause_receipt(queue), "direct", durable=True, auto_delete=False)
+    define(USERS, {"receipts": ["default"]})
+    exchanges = [item["name"] for item in definitions(control, "receipts")["exchanges"]]
+    assert [name for name in exchanges if name.startswith("control:paused:")] == [pause_receipt("default")]
 
 
 @only_in_test_all

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import json
+import signal
 import time
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, contextmanager
 from pathlib import Path
 from queue import Empty
 from typing import Any
@@ -19,6 +20,7 @@ from celery_platform._brokers.pauses.model import Pause, PauseStore
 from celery_platform._brokers.pauses.rabbitmq_store import RabbitPauses
 from celery_platform._brokers.pauses.redis_store import RedisPauses
 from celery_platform._brokers.rabbitmq import transport
+from celery_platform._core import layout
 from celery_platform._execution.pausing import MAX_AGE
 from celery_platform.cli import main
 from celery_platform.settings import Settings
@@ -179,6 +181,72 @@ def test_starting_or_reconnecting_worker_takes_no_task_of_a_paused_queue(shop: S
         assert shop.ran() == ["later", "reconnected"]
         shop.change("mail", paused=False)
         shop.wait_for("queued", "due")
+
+
+@contextmanager
+def disconnected(shop: Shop, worker: Any, request: pytest.FixtureRequest) -> Iterator[None]:
+    """Freeze a worker, and close its connections."""
+    worker.send_signal(signal.SIGSTOP)
+    shop.store.close()
+    if shop.is_redis:
+        redis.Redis.from_url(request.getfixturevalue("redis_url")).client_kill_filter(user=permissions.APPLICATION)
+    else:
+        request.getfixturevalue("rabbitmq")[1]("close_all_connections", "test")
+    try:
+        yield
+    finally:
+        worker.send_signal(signal.SIGCONT)
+
+
+def lose_pause(shop: Shop, request: pytest.FixtureRequest) -> None:
+    """Empty Redis, or remove from RabbitMQ the parts of the pause of `mail` that a deploy does not define."""
+    if shop.is_redis:
+        redis.Redis.from_url(request.getfixturevalue("redis_url")).flushall()
+        return
+    with shop.app.connection_for_write() as connection:
+        connection.default_channel.exchange_delete(layout.pause_receipt("mail"))
+    shop.store.remove("mail")
+
+
+def test_worker_stores_a_lost_pause_again(shop: Shop, request: pytest.FixtureRequest) -> None:
+    with shop.site.worker(*OPTIONS) as worker:
+        pause = shop.json("pause", "mail", "--reason=restore")["paused"]
+        with disconnected(shop, worker, request):
+            lose_pause(shop, request)
+            shop.send("mail", "waits")
+        shop.run("default", "reconnected")
+        assert shop.ran() == ["reconnected"]
+        assert [queue["paused"] for queue in shop.json("queues")["queues"]] == [None, pause]
+        assert shop.json("resume", "mail")["changed"]
+        shop.wait_for("waits")
+
+
+@pytest.mark.parametrize("is_lost", [False, pytest.param(True, marks=only_in_test_all)])
+def test_disconnected_worker_follows_a_resume(shop: Shop, request: pytest.FixtureRequest, is_lost: bool) -> None:
+    with shop.site.worker(*OPTIONS) as worker:
+        shop.json("pause", "mail")
+        with disconnected(shop, worker, request):
+            if is_lost:
+                lose_pause(shop, request)
+                shop.json("resume", "mail")
+            else:
+                # The command of version 0.11.0 does only this.
+                shop.store.remove("mail")
+        shop.run("mail", "resumed")
+        assert shop.store.get("mail") is None
+
+
+@only_in_test_all
+@pytest.mark.parametrize("shop", ["rabbitmq unrestricted"], indirect=True)
+def test_pause_outlives_its_vhost(shop: Shop, rabbitmq: tuple[str, Any], rabbitmq_node: tuple[str, Any]) -> None:
+    vhost, control = rabbitmq[0].rpartition("/")[2], rabbitmq_node[1]
+    with shop.site.worker(*OPTIONS):
+        shop.json("pause", "mail", "--reason=restore")
+        control("delete_vhost", vhost)
+        control("add_vhost", vhost)
+        rabbitmq[1]("set_permissions", "guest", ".*", ".*", ".*")
+        wait_for("the stored pause", lambda: "has stored it again" in shop.site.log(), why=shop.site.log)
+        assert [queue["paused"] and queue["paused"]["reason"] for queue in shop.json("queues")["queues"]] == [None, "restore"]
 
 
 @pytest.mark.parametrize("pool", ["prefork", *(pytest.param(pool, marks=only_in_test_all) for pool in ("threads", "gevent"))])

@@ -12,7 +12,8 @@ import pytest
 import redis
 from amqp.exceptions import AccessRefused
 
-from celery_platform._brokers.pauses import rabbitmq_store
+from celery_platform._brokers.pauses import keeping, rabbitmq_store
+from celery_platform._brokers.pauses.keeping import PauseKeeper
 from celery_platform._brokers.pauses.model import MAX_TEXT_LENGTH, Pause, PauseFailed, PauseStore
 from celery_platform._brokers.pauses.rabbitmq_store import RabbitPauses
 from celery_platform._brokers.pauses.redis_store import RedisPauses
@@ -97,6 +98,72 @@ def test_malformed_record_is_a_pause_without_details(stored: str | bytes) -> Non
 def test_stored_text_is_bounded_and_printable() -> None:
     pause = Pause.decode(Pause(0, "a\x1b\nb", "x" * 10_000).encode())
     assert str(pause) == f"paused since 1970-01-01T00:00:00+00:00 by ab: {'x' * MAX_TEXT_LENGTH}"
+
+
+def keeper_of(store: PauseStore, *queues: str) -> PauseKeeper:
+    keeper = PauseKeeper(store)
+    for queue in queues:
+        assert keeper.read(queue)
+    keeper.write()
+    return keeper
+
+
+def test_receipt_for_an_earlier_pause_is_no_resume(redis_url: str) -> None:
+    store, server = redis_store(redis_url), redis.Redis.from_url(redis_url)
+    store.add("default", PAUSE)
+    keeper = keeper_of(store, "default")
+    assert server.ttl("shop:control:paused:default") > 0
+    server.flushall()
+    store.add_receipt("default", 1_700_000_000)
+    assert keeper.read("default") == PAUSE
+
+
+def test_receipt_is_renewed_during_a_long_pause(redis_url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    store, server = redis_store(redis_url), redis.Redis.from_url(redis_url)
+    store.add("default", PAUSE)
+    keeper = keeper_of(store, "default")
+    server.expire("shop:control:paused:default", 60)
+    monkeypatch.setattr(keeping, "RENEWAL_INTERVAL", 0)
+    keeper.write()
+    assert server.ttl("shop:control:paused:default") > 60
+
+
+def test_late_worker_does_not_undo_the_resume_of_a_recovered_pause(redis_url: str) -> None:
+    store = redis_store(redis_url)
+    for queue in ("default", "mail"):
+        store.add(queue, PAUSE)
+    first, late = keeper_of(store, "default"), keeper_of(store, "default", "mail")
+    redis.Redis.from_url(redis_url).flushall()
+    assert first.read("default") == PAUSE
+    first.write()
+    store.remove("default")
+    assert (late.read("default"), late.read("mail")) == (None, PAUSE)
+
+
+def test_lost_pause_applies_until_redis_accepts_it(tmp_path: Path) -> None:
+    with Servers(tmp_path) as servers:
+        port = servers.redis()
+        store, server = redis_store(f"redis://127.0.0.1:{port}"), servers.client(port)
+        store.add("default", PAUSE)
+        keeper = keeper_of(store, "default")
+        server.flushall()
+        server.config_set("min-replicas-to-write", 1)
+        assert keeper.read("default") == PAUSE
+        with pytest.raises(PauseFailed):
+            keeper.write()
+        server.config_set("min-replicas-to-write", 0)
+        server.config_set("maxmemory", 1)
+        keeper.write()
+        assert (store.get("default"), store.has_receipt("default", PAUSE)) == (PAUSE, True)
+
+
+def test_resume_works_for_a_user_without_access_to_receipts(redis_url: str) -> None:
+    redis.Redis.from_url(redis_url).execute_command("ACL", "SETUSER", "narrow", "reset", "on", "nopass", "+@all", "~shop:paused:*")
+    store = redis_store(redis_url.replace("//", "//narrow@"))
+    store.add("default", PAUSE)
+    keeper = keeper_of(store, "default")
+    store.remove("default")
+    assert keeper.read("default") is None
 
 
 def test_pause_and_resume_work_while_redis_is_full(tmp_path: Path) -> None:

@@ -26,7 +26,9 @@ def obsolete_objects(
     queues = _unwanted_queues(vhost, wanted, found)
     routed_queues = {(vhost, key[4]) for key in routes if key[3] == "queue"} | {(vhost, layout.OLD_SET_ASIDE_QUEUE)}
     queues = (queues & routed_queues) | cluster.declared_by(applications, "queues", queues - routed_queues)
-    exchanges = _durable(vhost, found, "exchanges") - keys_of(wanted, "exchanges")
+    # Without its receipt, a worker would mistake the end of a queue's pause for a loss of data.
+    receipts = {(vhost, layout.pause_receipt(name)) for its_vhost, name in keys_of(wanted, "queues") if its_vhost == vhost}
+    exchanges = _durable(vhost, found, "exchanges") - keys_of(wanted, "exchanges") - receipts
     routed_exchanges = {key[:2] for key in routes}
     exchanges = (exchanges & routed_exchanges) | cluster.declared_by(applications, "exchanges", exchanges - routed_exchanges)
     bindings = _obsolete_bindings(vhost, wanted, found, routes, queues, exchanges)

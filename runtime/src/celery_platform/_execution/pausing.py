@@ -2,7 +2,7 @@
 
 The task consumer's list of queues stays as the command line, `add_consumer` and `cancel_consumer` define it. A pause only suspends the
 subscription to one of them, so neither mechanism overrides the other. The worker reads the pauses before it subscribes, and polls them
-from its event loop afterwards. A queue whose state is unknown is not consumed.
+from its event loop afterwards. A queue whose state is unknown is not consumed. A pause that the broker has lost still applies.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from celery import Celery, bootsteps
 from celery.worker import state
 from kombu import messaging
 
+from celery_platform._brokers.pauses.keeping import PauseKeeper
 from celery_platform._brokers.pauses.model import STATS_KEY, Pause
 from celery_platform._brokers.pauses.selection import can_pause, pause_store
 from celery_platform._compat import extensions
@@ -119,6 +120,7 @@ class Pausing(bootsteps.StartStopStep):
         self.consumer = consumer
         self.declared = {queue.name for queue in self.settings.queues}
         self.store = pause_store(consumer.app, self.settings, for_worker=True)
+        self.keeper = PauseKeeper(self.store)
         #: The dead letter store, which can republish a message.
         self.sender: Any = store_for(consumer.app, self.settings)
         #: The pause of each queue whose state is known, or None if it is not paused.
@@ -175,6 +177,7 @@ class Pausing(bootsteps.StartStopStep):
         started = time.monotonic()
         names = [queue.name for queue in self.consumer.task_consumer.queues if queue.name in self.declared]
         self.known = {name: pause for name, pause in self.known.items() if name in names}
+        self.keeper.retain(names)
         try:
             self._update(names)
         except Exception as error:
@@ -196,9 +199,11 @@ class Pausing(bootsteps.StartStopStep):
         for name in names:
             previous = self.known.get(name)
             if name not in self.known or bool(previous) != (name in flagged):
-                pause = self.known[name] = self.store.get(name)
+                pause = self.known[name] = self.keeper.read(name)
                 if bool(pause) != bool(previous):
                     logger.warning("Queue %s is %s", name, pause or "no longer paused")
+        # Last, so that a refused write leaves no queue's state unknown.
+        self.keeper.write()
 
 
 def _is_from(channel: Any, queue: str, message: Message) -> bool:

@@ -109,6 +109,12 @@ class PauseStore(Protocol):
             OutcomeUnknown: if the removal may still take effect.
         """
 
+    def add_receipt(self, queue: str, until: float) -> bool:
+        """Store the receipt (keeping.py) for a queue's pauses that began up to a Unix time. Return False if this user may not."""
+
+    def has_receipt(self, queue: str, pause: Pause) -> bool:
+        """Return False if the broker certainly has no receipt for a pause."""
+
     def close(self) -> None:
         """Close the connection. The next call opens a new one."""
 

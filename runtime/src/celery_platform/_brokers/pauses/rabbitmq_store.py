@@ -19,6 +19,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any
 
+from amqp.channel import Channel
 from amqp.exceptions import AccessRefused, ChannelError, NotFound
 from celery import Celery
 from kombu.entity import Exchange, Queue
@@ -173,6 +174,27 @@ class RabbitPauses:
             with self._channel() as channel, writes.unknown_if_interrupted(unknown):
                 channel.queue_purge(storage_name(queue))
                 pause = self.get(queue)
+
+    def add_receipt(self, queue: str, until: float) -> bool:
+        """See PauseStore. The receipt is an exchange, because an alarm blocks messages, and must not block a resume."""
+        with self._channel() as channel:
+            try:
+                # The transport's own channel skips durable exchanges, which a deployment normally declares.
+                Channel.exchange_declare(channel, layout.pause_receipt(queue), "direct", durable=True, auto_delete=False)
+            except AccessRefused:
+                return False
+        return True
+
+    def has_receipt(self, queue: str, pause: Pause) -> bool:
+        """See PauseStore."""
+        # After a loss, the pause's queue may have been missing. The next reading must not rely on that.
+        self._unavailable_until.pop(queue, None)
+        with self._channel() as channel:
+            try:
+                channel.exchange_declare(layout.pause_receipt(queue), "direct", passive=True)
+            except (AccessRefused, NotFound) as error:
+                return isinstance(error, AccessRefused)
+        return True
 
     def close(self) -> None:
         """See PauseStore."""

@@ -5,18 +5,22 @@ from __future__ import annotations
 import time
 from collections.abc import Sequence
 from contextlib import suppress
+from typing import Any
 
 from redis import Redis, exceptions
 
 from celery_platform._brokers import writes
 from celery_platform._brokers.connections import redis_client
-from celery_platform._brokers.errors import OutcomeUnknown
+from celery_platform._brokers.errors import OutcomeUnknown, is_denied
 from celery_platform._brokers.pauses.model import READ_TIMEOUT, Pause, PauseFailed, Refusals, storage_name
 from celery_platform._brokers.redis.changes import Replicas
 from celery_platform._brokers.redis.lua import Script
+from celery_platform._core import layout
 from celery_platform.settings import Settings
 
-PAUSE = Script("pause")
+PAUSE, RECEIPT = Script("pause"), Script("pause_receipt")
+#: Seconds for which a receipt is kept. Only a worker that is disconnected for longer mistakes a resume for a loss.
+RECEIPT_EXPIRES = 30 * 24 * 3600
 
 
 class RedisPauses:
@@ -69,6 +73,27 @@ class RedisPauses:
         """See PauseStore."""
         if pause := self.get(queue):
             self._change(queue, "resumed", ("remove",), undo=("add", pause.encode()))
+
+    def _receipt_key(self, queue: str) -> str:
+        return self.settings.key_prefix + layout.PAUSE_RECEIPT_PREFIX + queue
+
+    def add_receipt(self, queue: str, until: float) -> bool:
+        """See PauseStore."""
+        try:
+            RECEIPT.run(self.client, [self._receipt_key(queue)], repr(until), RECEIPT_EXPIRES)
+        except exceptions.ResponseError as error:
+            if is_denied(error):
+                return False
+            raise
+        return True
+
+    def has_receipt(self, queue: str, pause: Pause) -> bool:
+        """See PauseStore. Redis may have restarted from a snapshot that has the receipt for an earlier pause."""
+        try:
+            until: Any = self.client.get(self._receipt_key(queue))
+        except exceptions.NoPermissionError:
+            return True
+        return until is not None and float(until) >= (pause.since or 0)
 
     def _run(self, client: Redis, queue: str, arguments: Sequence[str]) -> None:
         """Run the script with a deadline, so that a delayed command cannot overwrite the operator's next command."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from celery import Celery
 
 from celery_platform._brokers.pauses.model import READ_TIMEOUT, PauseStore
@@ -18,5 +20,6 @@ def can_pause(settings: Settings) -> bool:
 def pause_store(app: Celery, settings: Settings, *, for_worker: bool = False) -> PauseStore:
     """Return the store of a broker for which `can_pause` holds."""
     if settings.uses_redis_broker:
-        return RedisPauses(settings)
+        # A worker stores a pause again after any failover that loses it, so its event loop need not wait for replicas.
+        return RedisPauses(replace(settings, confirm_replicas=0) if for_worker else settings)
     return RabbitPauses(app, settings.declare_queues, READ_TIMEOUT) if for_worker else RabbitPauses(app)

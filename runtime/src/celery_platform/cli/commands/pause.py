@@ -10,7 +10,8 @@ from contextlib import closing, suppress
 
 import click
 
-from celery_platform._brokers.pauses.model import MAX_TEXT_LENGTH, Pause
+from celery_platform._brokers.errors import BROKER_ERRORS
+from celery_platform._brokers.pauses.model import MAX_TEXT_LENGTH, Pause, PauseStore
 from celery_platform._brokers.pauses.selection import pause_store
 from celery_platform._core.text import is_one_line, printable
 from celery_platform._operations.pausing import wait_for_workers
@@ -40,6 +41,15 @@ def _settings_with(queue: str) -> Settings:
     if queue not in names:
         raise click.BadParameter(f"{queue!r} is not one of {', '.join(names)}", param_hint="QUEUE")
     return settings
+
+
+def _end_kept_pause(store: PauseStore, queue: str) -> None:
+    """End a pause that the broker has lost, and that a disconnected worker still keeps."""
+    try:
+        store.add_receipt(queue, time.time())
+    except BROKER_ERRORS as error:
+        consequence = "If it has lost its data, a worker that reconnects may pause the queue again"
+        click.echo(f"Warning: the broker did not record the resume ({type(error).__name__}). {consequence}.", err=True)
 
 
 @click.command()
@@ -96,6 +106,8 @@ def resume(queue: str, dry_run: bool, as_json: bool) -> None:
         existing = store.get(queue)
         if existing and not dry_run:
             store.remove(queue)
+        if not dry_run:
+            _end_kept_pause(store, queue)
     if as_json:
         click.echo(json.dumps({"queue": queue, "changed": bool(existing), "was_paused": existing and existing.as_json()}, indent=2))
     elif existing:
