@@ -206,16 +206,20 @@ class Merge:
         body = restored_letters.body_of(content)
         steps = rules.chord_steps(body) if state else []
         headers = restored_letters.headers_of(content)
-        is_revoked = revoke_rules.is_revoked(headers, self._revokes_of(store))
+        revokes = self._revokes_of(store)
+        is_revoked = revoke_rules.is_revoked(headers, revokes)
         # A held task has a negative score.
         is_future = kind == rules.SCHEDULED and self._scores_of(store).get(entry.field, 0) > time.time()
         return rules.Saved(
             kind,
             entry.ids,
             is_revoked=is_revoked,
+            is_cancelled=revoke_rules.is_cancelled(headers, revokes),
+            is_opaque=is_revoked and rules.is_opaque(body),
             is_in_chord=rules.may_be_in_chord(headers, body),
             step_states=[self._state_since_backup(store, step.encode(errors="replace")) for step in steps],
             is_future=is_future,
+            may_be_unscheduled=revoke_rules.may_be_unscheduled(headers, revokes, self._created),
             state=state,
         )
 

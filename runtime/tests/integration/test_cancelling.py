@@ -3,7 +3,10 @@
 import json
 
 import pytest
+import redis
 
+from celery_platform._core import layout, revoke_rules
+from celery_platform._operations.revocation import MAX_TRACES
 from support.sites import cli, wait_for
 from support.targets import slow_cases
 
@@ -79,3 +82,49 @@ def test_chord_member_is_cancelled_without_a_worker(shop):
     cli(shop, "scheduled", "run-now", "member")
     with shop.worker():
         wait_for("the revoked member", lambda: shop.producer().AsyncResult("member").state == "REVOKED", why=shop.log)
+
+
+def test_cancelled_early_step_of_a_chain_fails_its_chord(shop):
+    header = "[later('early') | remind.s(), remind.s()]"
+    shop.run("python", "-c", SEND.partition('later("single")')[0] + f"chord({header}, remind.s().set(task_id='total')).delay()")
+    with shop.worker("--without-mingle"):
+        cli(shop, "scheduled", "cancel", "early")
+        cli(shop, "scheduled", "run-now", "early")
+        wait_for("the failed chord", lambda: shop.producer().AsyncResult("total").state == "FAILURE", why=shop.log)
+
+
+def test_flood_of_cancellations_displaces_no_revoke(shop, redis_url):
+    send = f"[app.send_task('flood', countdown=3000) for _ in range({MAX_TRACES + 1})]"
+    shop.run("python", "-c", f"from celery_platform.worker import app; {send}")
+    cli(shop, "scheduled", "cancel", "--all", "--task=flood", "--yes")
+
+    server = redis.Redis.from_url(redis_url)
+    (key,) = server.keys(f"*{layout.REVOKES}")
+    assert server.zrange(key, 0, -1) == [revoke_rules.trace(revoke_rules.MANY_UNSCHEDULED, {"task": "flood"}).encode()]
+
+
+def test_traces_outlive_redis_and_stop_only_the_cancelled_message(shop, redis_url):
+    server = redis.Redis.from_url(redis_url)
+    shop.run("python", "-c", "from celery_platform.worker import app; app.send_task('remind', task_id='soon', countdown=1)")
+    (key,) = server.keys("*scheduled-tasks:*")
+    saved = {json.loads(message)["headers"]["id"]: message for message in server.hvals(key)}
+    headers = {id: json.loads(message)["headers"] for id, message in saved.items()}
+    prefix, _, queue = key.decode().partition("scheduled-tasks:")
+    assert "No worker has confirmed this change" in cli(shop, "scheduled", "cancel", "soon").stderr
+    with shop.worker("--without-mingle"):
+        assert "Warning" not in cli(shop, "scheduled", "run-now", "grouped").stderr
+        wait_for("the early run", lambda: shop.producer().AsyncResult("grouped").state == "SUCCESS", why=shop.log)
+
+        # A new revoke must not hide the loss of the others.
+        server.pipeline().flushall().zadd(prefix + layout.REVOKES, {'"new"': 1}).execute()
+        wait_for("the traces", lambda: server.zcard(prefix + layout.REVOKES) > 1, why=shop.log)
+        traces = {'"new"', revoke_rules.cancellation(headers["soon"]), revoke_rules.trace(revoke_rules.UNSCHEDULED, headers["grouped"])}
+        assert set(map(bytes.decode, server.zrange(prefix + layout.REVOKES, 0, -1))) == traces
+
+        # A restore that knew no trace has scheduled the message again.
+        server.hset(key, "0restored", saved["soon"])
+        server.zadd(prefix + layout.times_key(queue), {"0restored": 0})
+        server.zadd(prefix + layout.wake_key(queue), {"": 0})
+        wait_for("the discarded task", lambda: shop.producer().AsyncResult("soon").state == "REVOKED", why=shop.log)
+        shop.run("python", "-c", "from celery_platform.worker import app; app.send_task('remind', task_id='soon', countdown=1)")
+        wait_for("the reused ID", lambda: shop.producer().AsyncResult("soon").state == "SUCCESS", why=shop.log)

@@ -74,7 +74,7 @@ def test_scheduled_tasks_can_be_seen_and_stopped(site: Site, redis_url: str) -> 
     site.write(SHOP)
     site.set(broker_url=f"{redis_url}/0", queues='["default"]', key_prefix="shop:")
     server = redis.Redis.from_url(redis_url)
-    site.run("python", "-c", SEND.format(time.time(), "abc"))
+    site.run("python", "-c", SEND.format(time.time(), "abc").replace("countdown=60", "countdown=600"))
     assert (server.llen("shop:default"), server.zcard("shop:scheduled:default")) == (0, 3)
 
     listed = json.loads(cli(site, "scheduled", "list", "--json").stdout)

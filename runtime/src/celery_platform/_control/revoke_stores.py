@@ -161,6 +161,11 @@ class RedisRevokes:
         self.client.connection_pool.disconnect(inuse_connections=False)
         return self.read_new(include_future=True)
 
+    def count(self) -> int:
+        """Return the number of stored revokes."""
+        count: Any = self.client.zcard(self._key)
+        return int(count)
+
     def read_new(self, include_future: bool = False) -> Revokes:
         """Return the revokes that were added since the last reading. Those from a clock that is far ahead are new when they fall due."""
         options: dict[str, Any] = {"byscore": True, "withscores": True}

@@ -48,6 +48,8 @@ logger = logging.getLogger("celery_platform.revokes")
 LOAD_COMMAND = "load_revokes"
 #: Seconds after which a worker repeats a failed reading.
 RETRY_INTERVAL = 5
+#: Seconds between two checks whether Redis has lost revokes, and after a failed check, which may have blocked the event loop.
+CHECK_INTERVAL, CHECK_BACKOFF = 5, 60
 #: The most seconds between a busy worker's checks of Redis, which drops broadcasts until a subscription is complete.
 POLL_INTERVAL = 1
 #: The most revokes that a worker knows beyond the limit. Finding the oldest takes too long to do it for each new revoke.
@@ -61,6 +63,8 @@ _digests = legacy.Digests()
 def is_revoked(headers: Mapping[str, Any]) -> bool:
     """Return whether a stored revoke stops the task with these message headers."""
     if _known and revoke_rules.is_revoked(headers, _known, encode):
+        return True
+    if _known and revoke_rules.is_cancelled(headers, _known):
         return True
     return _digests.match(headers)
 
@@ -150,6 +154,7 @@ class _Loader(bootsteps.StartStopStep):
 
     requires = ("celery.worker.consumer.control:Control",)
     timer: Entry | None = None
+    check_timer: Entry | None = None
 
     def start(self, consumer: Consumer) -> None:
         self.stop(consumer)
@@ -157,20 +162,38 @@ class _Loader(bootsteps.StartStopStep):
         if consumer.pool.is_green and not self.timer:
             # A greenlet opens the mailbox, and may not have finished.
             self.timer = consumer.timer.call_after(RETRY_INTERVAL, self._load, (consumer, 0))
+        if isinstance(consumer.revokes.store, RedisRevokes):
+            self.check_timer = consumer.timer.call_after(CHECK_INTERVAL, self._check, (consumer,))
 
     def stop(self, consumer: Consumer) -> None:
-        if self.timer:
-            self.timer.cancel()
-        self.timer = None
+        for timer in (self.timer, self.check_timer):
+            if timer:
+                timer.cancel()
+        self.timer = self.check_timer = None
 
     shutdown = stop
 
+    def _check(self, consumer: Consumer) -> None:
+        """Store the revokes again after FLUSHDB, which closes no connection. A restore reads them from the broker."""
+        current, delay = self.check_timer, CHECK_INTERVAL
+        try:
+            if _known and consumer.revokes.store.count() < min(len(_known), layout.MAX_REVOKES):
+                self._store_lost(consumer, consumer.revokes.load(consumer, 0))
+        except BROKER_ERRORS as error:
+            logger.debug("Cannot check whether Redis has lost the revokes: %s: %s", type(error).__name__, error)
+            delay = CHECK_BACKOFF
+        # In a greenlet, the step may have stopped or restarted meanwhile.
+        if current and self.check_timer is current:
+            self.check_timer = consumer.timer.call_after(delay, self._check, (consumer,))
+
+    def _store_lost(self, consumer: Consumer, stored: Revokes) -> None:
+        if lost := revoke_stores.newer(_known, stored, revoke_rules.CLOCK_TOLERANCE):
+            consumer.revokes.store.add(lost)
+            consumer.app.control.broadcast(LOAD_COMMAND)
+
     def _load(self, consumer: Consumer, wait: float) -> None:
         try:
-            stored = consumer.revokes.load(consumer, wait)
-            if lost := revoke_stores.newer(_known, stored, revoke_rules.CLOCK_TOLERANCE):
-                consumer.revokes.store.add(lost)
-                consumer.app.control.broadcast(LOAD_COMMAND)
+            self._store_lost(consumer, consumer.revokes.load(consumer, wait))
         except BROKER_ERRORS as error:
             logger.error("Cannot use the revokes in %s, so revoked tasks may run: %s: %s", layout.REVOKES, type(error).__name__, error)
             if not revoke_stores.is_missing(error):

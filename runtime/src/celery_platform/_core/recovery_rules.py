@@ -77,12 +77,18 @@ class Saved:
     is_present: bool = False
     #: Whether a revoke in the backup or the broker stops it, so that a worker would discard it.
     is_revoked: bool = False
+    #: Whether `scheduled cancel` has deleted this very message.
+    is_cancelled: bool = False
+    #: Whether its body is not plain JSON. This matters only if it is revoked.
+    is_opaque: bool = False
     #: Whether a chord may wait for it, or for a later step of its chain.
     is_in_chord: bool = False
     #: The `state` of each of its `chord_steps`. This matters only if it has a state itself.
     step_states: Collection[str] = ()
     #: Whether it is a countdown that is not yet due.
     is_future: bool = False
+    #: Whether a trace shows that an operator may have cancelled or started it.
+    may_be_unscheduled: bool = False
     #: Whether the place from which it was saved still exists.
     has_place: bool = True
     #: The state of a result that is newer than the backup; empty if there is none, or if it cannot be read.
@@ -95,6 +101,8 @@ def decide(saved: Saved, situation: Situation) -> str:
         return PRESENT
     if saved.kind == DEAD_LETTERS:
         return _decide_letter(saved, situation)
+    if saved.is_cancelled:
+        return REVOKED
     is_revoked = saved.is_revoked or _is_listed(saved, situation.revoked)
     if is_revoked and not _ends_a_chord(saved):
         return REVOKED
@@ -102,7 +110,7 @@ def decide(saved: Saved, situation: Situation) -> str:
         return PURGED if _removal(saved, situation) == PURGED else RESTORED
     if _has_finished(saved, situation):
         return FINISHED
-    is_still_scheduled = saved.is_future and situation.is_lost
+    is_still_scheduled = saved.is_future and situation.is_lost and not saved.may_be_unscheduled
     # The task has become a dead letter since, by failing or through an earlier restore. If it is not yet due, that dead letter is more
     # likely from another use of its ID.
     if removal := _removal(saved, situation):
@@ -129,7 +137,7 @@ def _has_finished(saved: Saved, situation: Situation) -> bool:
 
 def _ends_a_chord(saved: Saved) -> bool:
     """Return whether a worker must discard a revoked task, so that its chord fails. Workers do not know the revokes of the history."""
-    return saved.is_in_chord and saved.is_revoked
+    return saved.is_revoked and (saved.is_in_chord or saved.is_opaque)
 
 
 def _chord_may_need(saved: Saved, situation: Situation) -> bool:
@@ -185,9 +193,23 @@ def may_be_in_chord(headers: Mapping[str, Any], body: bytes) -> bool:
     """Return whether a chord may wait for a task or for a later step of its chain. Unless the body is JSON, any group may be a chord."""
     try:
         _, _, canvas = json.loads(body)
-        return bool(canvas["chord"] or _counted_steps(canvas))
+        return is_awaited(canvas)
     except _MALFORMED:
         return bool(headers.get("group"))
+
+
+def is_awaited(canvas: Mapping[str, Any]) -> bool:
+    """Return whether a chord waits for a task or for a later step of its chain, given the third part of the task's body."""
+    return bool(canvas["chord"] or _counted_steps(canvas))
+
+
+def is_opaque(body: bytes) -> bool:
+    """Return whether a body is not plain JSON, so that it may hide a later step of a chain."""
+    try:
+        json.loads(body)
+    except _MALFORMED:
+        return True
+    return False
 
 
 def chord_steps(body: bytes) -> list[str]:

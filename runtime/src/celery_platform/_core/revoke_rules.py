@@ -2,11 +2,15 @@
 
 A revoke is a line of JSON: a task ID, or a header and its stamp, such as `["order", "7"]`. It is stored with its Unix time.
 
+`scheduled cancel` and `run-now` store a trace of each message in the form of a stamp. Workers of every version keep it like a revoke, so
+it outlives the broker's data. It names one message, because the ID may be used again, and a task that was started early must still run.
+
 The Ansible modules use this file through a link in plugins/module_utils/formats, so it imports only the standard library.
 """
 
 from __future__ import annotations
 
+import hashlib
 import json
 import re
 import time
@@ -24,6 +28,32 @@ UUID = re.compile(r"[0-9a-f]{8}(-?[0-9a-f]{4}){4}[0-9a-f]{8}", re.IGNORECASE)
 UNDATED_AGE = 7 * 24 * 3600
 #: Divides a revoke's score in Redis into its time.
 MICROSECONDS = 1_000_000
+#: The kinds of traces: a scheduled message must never run; it has left the schedule; any message of a task's name may have left it.
+CANCELLED, UNSCHEDULED, MANY_UNSCHEDULED = "celery_platform_cancelled", "celery_platform_unscheduled", "celery_platform_many_unscheduled"
+
+
+def trace(kind: str, headers: Mapping[str, Any]) -> str:
+    """Return the revoke that records what an operator has done with a scheduled message."""
+    names = ("task",) if kind == MANY_UNSCHEDULED else ("id", "eta", CREATED_HEADER)
+    identity = ascii([headers.get(name) for name in names])
+    return json.dumps([kind, hashlib.sha256(identity.encode()).hexdigest()[:32]])
+
+
+def cancellation(headers: Mapping[str, Any]) -> str:
+    """Return the trace of a cancelled message. Without its times, a message that is sent again would have the same trace."""
+    is_unique = headers.get("eta") and headers.get(CREATED_HEADER)
+    return trace(CANCELLED if is_unique else UNSCHEDULED, headers)
+
+
+def is_cancelled(headers: Mapping[str, Any], revokes: Mapping[str, float]) -> bool:
+    """Return whether an operator has cancelled this very message while it was scheduled."""
+    return bool(headers.get("eta")) and trace(CANCELLED, headers) in revokes
+
+
+def may_be_unscheduled(headers: Mapping[str, Any], revokes: Mapping[str, float], since: float) -> bool:
+    """Return whether an operator may have cancelled or started a scheduled message after the Unix time `since`."""
+    times = [revokes.get(trace(kind, headers)) for kind in (UNSCHEDULED, MANY_UNSCHEDULED)]
+    return any(when is not None and when + CLOCK_TOLERANCE >= since for when in times)
 
 
 def stamps_of(headers: Mapping[str, Any]) -> list[list[Any]]:

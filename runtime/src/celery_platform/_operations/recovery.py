@@ -27,7 +27,7 @@ from celery_platform._control.scheduled_tasks import ScheduledTasks
 from celery_platform._core import layout
 from celery_platform._core import recovery_rules as rules
 from celery_platform._core.messages import MALFORMED_ERRORS
-from celery_platform._core.revoke_rules import CREATED_HEADER, is_revoked
+from celery_platform._core.revoke_rules import CREATED_HEADER, is_cancelled, is_revoked, may_be_unscheduled
 from celery_platform._core.spool import SpooledSet
 from celery_platform._dead_letters.model import UNREADABLE_ERRORS, DeadLetter, Original, restored_letter, task_id_of
 from celery_platform._dead_letters.rabbitmq_store import RabbitStore, windowed
@@ -175,9 +175,12 @@ class Restore:
             (original.id,),
             is_present=self._is_saved_twice(original) or rules.pair(self._live, original.id),
             is_revoked=is_revoked(original.headers, self._revokes, encode),
+            is_cancelled=is_cancelled(original.headers, self._revokes),
+            is_opaque=rules.is_opaque(original.body),
             is_in_chord=rules.may_be_in_chord(original.headers, original.body),
             step_states=[self._state(step) for step in steps],
             is_future=rules.due_time(original.headers) > time.time(),
+            may_be_unscheduled=may_be_unscheduled(original.headers, self._revokes, self._situation.taken),
             # Only a restore of version 0.10.0 set tasks aside in RabbitMQ, because they may have run.
             has_place=kind != rules.SET_ASIDE and original.queue in self._app.amqp.queues,
             state=state,

@@ -1,10 +1,11 @@
-"""Keeps a task from running, wherever it is (`celery-platform revoke` and `scheduled cancel`)."""
+"""Keeps a task from running, wherever it is (`celery-platform revoke` and `scheduled cancel`), also after a restore."""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any, NamedTuple
 
 from celery import Celery, states
@@ -14,9 +15,10 @@ from kombu import serialization
 from celery_platform._brokers import writes
 from celery_platform._brokers.errors import BROKER_ERRORS, OutcomeUnknown
 from celery_platform._brokers.redis import changes, search
-from celery_platform._control.revoke_stores import READ_WAIT, revoke_store, stored_revokes
+from celery_platform._control.revoke_stores import READ_WAIT, RedisRevokes, revoke_store, stored_revokes
 from celery_platform._control.revokes import LOAD_COMMAND
 from celery_platform._control.scheduled_tasks import ScheduledTask, ScheduledTasks
+from celery_platform._core import recovery_rules, revoke_rules
 from celery_platform._dead_letters.model import Original
 from celery_platform._operations import task_lookup
 from celery_platform._operations.task_lookup import DEAD, FINISHED, REVOKED, RUNNING, UNDETERMINED, UNKNOWN, Fields
@@ -25,6 +27,9 @@ from celery_platform.settings import Settings
 
 #: Seconds to wait for workers to confirm a revoke, and for a terminated task to end.
 REPLY_TIMEOUT, STOP_TIMEOUT = 3, 10
+#: The most messages that one command traces singly. The traces of a flood would displace the revokes, so it gets one for each task name.
+MAX_TRACES = 500
+UNTRACED = "If the broker loses its data, a restore of an earlier backup could schedule the tasks again. Take a new backup."
 DISCARDED_WHEN_DUE = "A task in a chord stays scheduled until it is due. A worker then discards it, and the chord fails."
 #: By a task's state, the start of the outcome of a revoke whose task was not found.
 NOT_FOUND = {
@@ -49,6 +54,8 @@ class Cancellation(NamedTuple):
     refusal: str
     #: The type of the error that kept the result backend from storing the deleted tasks' states.
     backend_error: str
+    #: The reason why a restore could undo the cancellation, if there is one.
+    warning: str
 
     @property
     def total(self) -> int:
@@ -77,13 +84,14 @@ def revoke(app: Celery, task: Fields, terminate: bool, settings: Settings) -> st
     if task["state"] == search.SCHEDULED and settings.uses_redis_broker:
         with app.pool.acquire(block=True) as connection, connection.default_channel.conn_or_acquire() as client:
             tasks = ScheduledTasks(connection.default_channel, client, [task["queue"]])
-            done = cancel(app, tasks, tasks.with_ids([id]))
+            done = cancel(app, settings, tasks, tasks.with_ids([id]))
         if done.refusal:
             raise NotRevoked(done.refusal)
         if done.total:
+            outcome = "The scheduled task was cancelled." + (f" {DISCARDED_WHEN_DUE}" if done.revoked else "")
             if done.backend_error:
-                return f"The scheduled task was cancelled, but the result backend did not store its state ({done.backend_error})."
-            return "The scheduled task was cancelled." + (f" {DISCARDED_WHEN_DUE}" if done.revoked else "")
+                outcome = f"The scheduled task was cancelled, but the result backend did not store its state ({done.backend_error})."
+            return f"{outcome} {done.warning}".rstrip()
     workers = broadcast(app, [id], terminate)
     deadline = time.monotonic() + STOP_TIMEOUT
     while _is_running(app, id):
@@ -100,7 +108,7 @@ def revoke(app: Celery, task: Fields, terminate: bool, settings: Settings) -> st
     return f"{workers} worker{'s' * (workers > 1)} confirmed the revoke. If the task is still waiting, it is discarded when its turn comes."
 
 
-def cancel(app: Celery, tasks: ScheduledTasks, selected: Iterable[ScheduledTask]) -> Cancellation:
+def cancel(app: Celery, settings: Settings, tasks: ScheduledTasks, selected: Iterable[ScheduledTask]) -> Cancellation:
     """Cancel tasks that are scheduled in Redis, and end their results. Tasks that have become due in the meantime are not counted.
 
     A task is deleted, unless it is in a chord. Only a worker can fail the chord and call its errbacks, so that task is revoked instead.
@@ -120,6 +128,7 @@ def cancel(app: Celery, tasks: ScheduledTasks, selected: Iterable[ScheduledTask]
         return is_deleted
 
     changes.apply(tasks.client, changes.Replicas.of(app), map(delete, selected), "cancelled")
+    warning = _store_traces(app, settings, deleted, revoke_rules.cancellation)
     revoked, refusal = 0, ""
     try:
         if members:
@@ -131,7 +140,37 @@ def cancel(app: Celery, tasks: ScheduledTasks, selected: Iterable[ScheduledTask]
     finally:
         # Last, because the result backend may hang.
         backend_error = _store_revoked(app, deleted)
-    return Cancellation(len(deleted), revoked, refusal, backend_error)
+    return Cancellation(len(deleted), revoked, refusal, backend_error, warning)
+
+
+def run_now(app: Celery, settings: Settings, tasks: ScheduledTasks, selected: Iterable[ScheduledTask]) -> tuple[int, str]:
+    """Make tasks that are scheduled in Redis due. Return their number, and a warning or ''. Raises OutcomeUnknown."""
+    released: list[ScheduledTask] = []
+
+    def release(task: ScheduledTask) -> bool:
+        if is_released := tasks.run_now(task):
+            released.append(task)
+        return is_released
+
+    changes.apply(tasks.client, changes.Replicas.of(app), map(release, selected), "made due")
+    return len(released), _store_traces(app, settings, released, partial(revoke_rules.trace, revoke_rules.UNSCHEDULED))
+
+
+def _store_traces(app: Celery, settings: Settings, tasks: Sequence[ScheduledTask], trace: Callable[[Mapping[str, Any]], str]) -> str:
+    """Store the traces (_core/revoke_rules.py) of tasks that have left the schedule, for workers to copy. Return a warning or ''."""
+    if not tasks:
+        return ""
+    if len(tasks) > MAX_TRACES:
+        trace = partial(revoke_rules.trace, revoke_rules.MANY_UNSCHEDULED)
+    try:
+        RedisRevokes(settings).add(dict.fromkeys(trace(task.original.headers) for task in tasks))
+        # One worker's copy is enough, so the command does not wait for the others.
+        answers = app.control.broadcast(LOAD_COMMAND, reply=True, limit=1, timeout=REPLY_TIMEOUT)
+    except BROKER_ERRORS as error:
+        return f"No worker has confirmed this change ({type(error).__name__}). {UNTRACED}"
+    if not any("ok" in reply for answer in answers for reply in answer.values()):
+        return f"No worker has confirmed this change. {UNTRACED}"
+    return ""
 
 
 def broadcast(app: Celery, ids: Sequence[str], terminate: bool = False) -> int:
@@ -176,14 +215,12 @@ def _is_running(app: Celery, id: str) -> bool:
 
 
 def _is_in_chord(app: Celery, original: Original) -> bool:
-    """Return whether a chord waits for a task. A group member whose body cannot be read is assumed to be in a chord."""
-    if not original.headers.get("group"):
-        return False
+    """Return whether a chord waits for a task or a later step of its chain. If the body cannot be read, any group may be a chord."""
     try:
         _, _, canvas = _decode(app, original)
-        return bool(canvas["chord"])
+        return recovery_rules.is_awaited(canvas)
     except Exception:
-        return True
+        return bool(original.headers.get("group"))
 
 
 def _decode(app: Celery, original: Original) -> Any:
