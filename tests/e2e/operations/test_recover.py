@@ -16,9 +16,8 @@ import pytest
 import yaml
 
 from support import REPOSITORY
+from support.targets import nightly_except
 from support.waiting import wait_for
-
-pytestmark = pytest.mark.nightly
 
 APPLICATION = """
 import os
@@ -126,7 +125,7 @@ def lose_everything(controller, folder):
 
 
 @pytest.mark.promise("All hosts and the controller are lost")
-@pytest.mark.parametrize("layout", LAYOUTS)
+@pytest.mark.parametrize("layout", nightly_except([*LAYOUTS], "redis"))
 def test_one_command_recovers_from_the_loss_of_all_hosts(controller, tmp_path, layout):
     create_project(controller, layout)
     controller.run("celery-stack deploy")
