@@ -60,7 +60,7 @@ class Deployment:
         self.results = results
         self._programs = Path(sys.executable).parent if contender.library == "celery" else peers / "bin"
         self._workers: list[subprocess.Popen[bytes]] = []
-        for name in ("starts", "settings", "gate", "worker.log"):
+        for name in ("starts", "calls", "settings", "gate", "worker.log"):
             (directory / name).touch()
         secrets = {} if contender.platform is None else dict(rendered.application(scenario.broker, scenario.queues)[1])
         if contender.encrypted:
@@ -136,6 +136,11 @@ class Deployment:
         lines = (self.directory / "starts").read_text().split("\n")[:-1]
         return [Start(float(time), float(sent), int(pid)) for time, sent, pid in map(str.split, lines)]
 
+    def calls(self) -> list[tuple[int, int]]:
+        """Return the Python calls that the main process and the pool process had made when each task ran."""
+        lines = (self.directory / "calls").read_text().split("\n")[:-1]
+        return [(int(main), int(pool)) for main, pool in map(str.split, lines)]
+
     def _settings(self) -> dict[int, dict[str, Any]]:
         return dict(map(json.loads, (self.directory / "settings").read_text().split("\n")[:-1]))
 
@@ -143,6 +148,7 @@ class Deployment:
         contender, restricted = self.contender, self.contender.platform is not None
         urls = {"broker": self.broker.url(ports.broker, restricted=restricted), "backend": self.results.url(ports.results, 1, restricted)}
         options: dict[str, Any] = contender.options(self.scenario.broker) | urls | {"duration": self.scenario.duration / 1000}
+        options["counts_calls"] = self.scenario.kind == "calls"
         if isinstance(self.broker, Sentinel) and "celery" in options:
             options["celery"] |= self.broker.celery_settings()
         # Without bytecode, each start would compile the runtime package.

@@ -8,9 +8,10 @@ import statistics
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
 
 from . import fairness, processes
@@ -30,6 +31,8 @@ BACKLOG_BYTES = 200 * 10**6
 LATENCY_TASKS, LATENCY_PAUSE = 200, 0.01
 #: Timed calls of `.delay()`, and earlier calls that connect and declare the queue.
 PUBLISHES, FIRST_PUBLISHES = 500, 3
+#: Tasks whose calls are counted. No process is replaced before the last.
+COUNTED_TASKS = 500
 
 
 @dataclass(frozen=True)
@@ -69,7 +72,8 @@ class Bench:
             values = {"round_trip_ms": _round_trip(broker, ports.broker) * 1000}
             if scenario.kind == "throughput":
                 return values | _throughput(deployment, ports, [proxy.pid for proxy in proxies], self._options)
-            return values | (_latency if scenario.kind == "latency" else _publish)(deployment, ports)
+            measure = {"calls": _calls, "latency": _latency, "publish": _publish}[scenario.kind]
+            return values | measure(deployment, ports)
 
     def _broker(self, name: BrokerName) -> Redis | RabbitMQ:
         if name not in self._brokers:
@@ -197,6 +201,19 @@ def _throughput(deployment: Deployment, ports: Ports, proxies: list[int], option
         values["result_bytes"] = deployment.results.result_size()
     users = ("worker", "main", "broker", "results", "proxy")
     return values | {f"{user}_cpu_us": used / tasks * 1e6 for user, used in zip(users, cpu, strict=True)}
+
+
+def _calls(deployment: Deployment, ports: Ports) -> dict[str, float]:
+    _fill(deployment, COUNTED_TASKS)
+    with _checked_workers(deployment, ports, COUNTED_TASKS):
+        deployment.wait("all tasks", lambda: len(deployment.calls()) >= COUNTED_TASKS, seconds=120)
+    main, pool = zip(*deployment.calls(), strict=True)
+    # The median omits the first tasks' imports and the work of timers, which depends on the machine's speed.
+    return {"main_calls": _median_step(main), "pool_calls": _median_step(pool)}
+
+
+def _median_step(totals: Sequence[int]) -> float:
+    return statistics.median_low(after - before for before, after in pairwise(totals))
 
 
 def _latency(deployment: Deployment, ports: Ports) -> dict[str, float]:

@@ -16,6 +16,7 @@ _SUMMARY = (
     ("The same, with tasks of 50 ms", "redis-50ms", "platform", "celery", "rate", ""),
     ("Tasks/s on Redis, against Dramatiq", "redis", "platform", "dramatiq", "rate", ""),
     ("Tasks/s on RabbitMQ, against plain Celery without events", "rabbitmq", "platform", "celery", "rate", ""),
+    ("CPU time of the main process in the same comparison", "rabbitmq", "platform", "celery", "main_cpu_us", ""),
     ("Tasks/s with results stored, against results ignored", "redis-settings", "platform", "platform-no-results", "rate", ""),
     ("Worker CPU per task with 100 queues, against 10", "redis-100-queues", "platform", "platform", "worker_cpu_us", "redis-10-queues"),
     ("Redis CPU per task with a 1 MB argument, against plain Celery", "redis-1mb", "platform", "celery", "broker_cpu_us", ""),
@@ -25,21 +26,27 @@ _SUMMARY = (
 
 def tables(results: Results) -> dict[str, str]:
     """Return each table of docs/explanation/peers.md by the name of its markers."""
-    throughput = [name for name, scenario in SCENARIOS.items() if scenario.kind == "throughput"]
+    throughput = _scenarios_of("throughput")
     settings = [name for name in throughput if SCENARIOS[name].baseline == "platform"]
     scaling = [name for name in throughput if SCENARIOS[name].baseline is None]
-    latency, publish = ([name for name, scenario in SCENARIOS.items() if scenario.kind == kind] for kind in ("latency", "publish"))
-    load = {"rate": ("Tasks/s", 0), "pss_mib": ("PSS, MiB", 0), "worker_cpu_us": ("Worker CPU", 0), "broker_cpu_us": ("Broker CPU", 0)}
+    calls, latency, publish = map(_scenarios_of, ("calls", "latency", "publish"))
+    load = {"rate": ("Tasks/s", 0), "pss_mib": ("PSS, MiB", 0), "worker_cpu_us": ("Worker CPU", 0)}
+    load |= {"main_cpu_us": ("Main process CPU", 0), "broker_cpu_us": ("Broker CPU", 0)}
     compared = [name for name in throughput if name not in settings + scaling]
     summary = [(title, _ratio(ratio)) for title, *operands in _SUMMARY if (ratio := results.ratio(*operands))]
     return {
         "summary": table(("Celery Platform with a deployment's defaults", "Ratio"), summary),
         "throughput": _comparison(results, compared, load | {"proxy_cpu_us": ("Proxy CPU", 0)}),
+        "calls": _comparison(results, calls, {"main_calls": ("Main process", 0), "pool_calls": ("Pool process", 0)}),
         "scaling": table(("Scenario", *(heading for heading, _ in load.values())), _scaling_rows(results, scaling, load)),
         "latency": _comparison(results, latency, {"p50_ms": ("p50, ms", 1), "p99_ms": ("p99, ms", 1)}),
         "publish": _comparison(results, publish, {"publish_ms": ("`.delay()`, ms", 1), "broker_cpu_us": ("Broker CPU", 0)}),
         "settings": table(("Scenario", "Setting", "Throughput ratio"), _setting_rows(results, settings)),
     }
+
+
+def _scenarios_of(kind: str) -> list[str]:
+    return [name for name, scenario in SCENARIOS.items() if scenario.kind == kind]
 
 
 def headline(results: Results) -> str:

@@ -17,7 +17,7 @@ _SETTINGS = ("platform-warning", "platform-prefetch", "platform-encrypted", "pla
 class Scenario:
     """A broker, a network delay and a worker size, with the contenders that run there."""
 
-    kind: Literal["throughput", "latency", "publish"]
+    kind: Literal["throughput", "calls", "latency", "publish"]
     broker: BrokerName
     #: Milliseconds that the proxy adds to a round trip. With 0, there is no proxy.
     delay: int
@@ -41,8 +41,8 @@ class Scenario:
 
 
 SCENARIOS = {
-    "redis": Scenario("throughput", "Redis", 1, 16, (*_PAIR, "dramatiq"), rounds=3, once=_OTHERS, recycles=True),
-    "rabbitmq": Scenario("throughput", "RabbitMQ", 2, 16, rounds=3, once=("celery-events", "celery-shipped")),
+    "redis": Scenario("throughput", "Redis", 1, 16, (*_PAIR, "dramatiq"), rounds=5, once=_OTHERS, recycles=True),
+    "rabbitmq": Scenario("throughput", "RabbitMQ", 2, 16, rounds=5, once=("celery-events", "celery-shipped")),
     "redis-loopback": Scenario("throughput", "Redis", 0, 4),
     "sentinel": Scenario("throughput", "Sentinel", 0, 4),
     "redis-50ms": Scenario("throughput", "Redis", 1, 16, rounds=3, duration=50),
@@ -56,6 +56,8 @@ SCENARIOS = {
     "rabbitmq-settings": Scenario(
         "throughput", "RabbitMQ", 0, 2, ("platform", "platform-prefetch", "platform-fsync"), 3, baseline="platform"
     ),
+    "redis-calls": Scenario("calls", "Redis", 0, 1, once=("celery-events",)),
+    "rabbitmq-calls": Scenario("calls", "RabbitMQ", 0, 1, once=("celery-events",)),
     "redis-latency": Scenario("latency", "Redis", 1, 4),
     "rabbitmq-latency": Scenario("latency", "RabbitMQ", 1, 4),
     "redis-publish": Scenario("publish", "Redis", 1, 0, rounds=5, once=("celery-events",)),

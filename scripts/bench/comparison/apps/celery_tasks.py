@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import counting
 import probe
 from celery import Celery
 
@@ -9,10 +10,14 @@ app = Celery("bench")
 if "celery" in probe.OPTIONS:
     # Before the task exists, because Celery copies `task_acks_late` into a task when it binds it.
     app.conf.update(probe.OPTIONS["celery"], broker_url=probe.OPTIONS["broker"], result_backend=probe.OPTIONS["backend"])
+if probe.OPTIONS["counts_calls"]:
+    counting.start()
 
 
 def _record(sent: float, payload: str) -> None:
     probe.run(sent, _read_settings)
+    if probe.OPTIONS["counts_calls"]:
+        counting.record()
 
 
 record = app.task(name="record", **({} if probe.OPTIONS.get("stores_results", True) else {"ignore_result": True}))(_record)

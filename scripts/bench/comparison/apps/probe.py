@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-#: `Contender.options`, the URLs `broker` and `backend`, and the task's `duration` in seconds.
+#: `Contender.options`, the URLs `broker` and `backend`, the task's `duration` in seconds, and `counts_calls`.
 OPTIONS: dict[str, Any] = json.loads(os.environ["BENCH_OPTIONS"])
 
 _starts = os.open("starts", os.O_WRONLY | os.O_APPEND)
