@@ -8,7 +8,6 @@ copy needs no handler on a logger, which would disable `logging.basicConfig`, an
 
 from __future__ import annotations
 
-import contextlib
 import functools
 import inspect
 import io
@@ -80,27 +79,28 @@ class _Journal(Journal):
 class _FileAndJournal(File):
     journal_adds_time: bool
 
-    def emit(self, record: logging.LogRecord) -> None:
+    def write_text(self, record: logging.LogRecord, text: str) -> None:
         dispatch = _dispatch_of(record)
-        if not dispatch.in_log_file:
-            dispatch.in_log_file = True
-            super().emit(record)
+        if dispatch.in_log_file:
+            return
+        dispatch.in_log_file = True
+        try:
+            super().write_text(record, text)
+        finally:
+            self._copy_to_journal(dispatch, record, text)
 
-    def handleError(self, record: logging.LogRecord) -> None:
-        if isinstance(sys.exception(), OSError):
-            # If the file cannot be reopened, the record has not been formatted yet.
-            self.copy_to_journal(record, self.format(record))
-        super().handleError(record)
-
-    def copy_to_journal(self, record: logging.LogRecord, text: str) -> None:
-        dispatch = _dispatch_of(record)
-        if not dispatch.in_journal and not _console_may_redact([handler for handler in dispatch.handlers if handler is not self]):
-            dispatch.in_journal = True
-            text = formatters.without_time(record, text) if self.journal_adds_time else text
-            with contextlib.suppress(OSError, RuntimeError, ValueError):
-                if journal := sys.__stderr__:
-                    journal.write(f"{text}\n")
-                    journal.flush()
+    def _copy_to_journal(self, dispatch: _Dispatch, record: logging.LogRecord, text: str) -> None:
+        others = [handler for handler in dispatch.handlers if handler is not self]
+        if dispatch.in_journal or (others and _console_may_redact(others)):
+            return
+        dispatch.in_journal = True
+        text = formatters.without_time(record, text) if self.journal_adds_time else text
+        try:
+            if journal := sys.__stderr__:
+                journal.write(f"{text}\n")
+                journal.flush()
+        except (OSError, RuntimeError, ValueError):
+            return
 
 
 class _Copy(File):
@@ -130,8 +130,6 @@ def _is_console(handler: logging.Handler) -> bool:
 
 
 def _console_may_redact(handlers: list[logging.Handler]) -> bool:
-    if not handlers:
-        return False
     if any(isinstance(handler, QueueHandler | MemoryHandler) for handler in handlers):
         handlers = [handler for handler in handlers + _open_handlers() if handler is not logging.lastResort]
     return any(_is_console(handler) and disclosure.may_redact(handler) for handler in handlers)
@@ -260,12 +258,7 @@ def _noting_output(emit: Callable[..., Any]) -> Callable[..., Any]:
     def emit_and_note(self: logging.StreamHandler[Any], record: logging.LogRecord) -> None:
         tap = _Tap(self)
         emit(tap, record)
-        if not isinstance(tap.text, str):
-            return
-        if isinstance(self, _FileAndJournal):
-            self.copy_to_journal(record, tap.text)
-            return
-        if isinstance(self, _Copy | Journal):
+        if not isinstance(tap.text, str) or isinstance(self, Journal):
             return
         dispatch = _dispatch_of(record)
         if _is_console(self):

@@ -60,13 +60,23 @@ class File(_Handler, WatchedFileHandler):
     _rotation_failed = False
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Write a record. If the file cannot be reopened, report the error, which WatchedFileHandler would raise in the task."""
+        """Write a record. An error is reported, and not raised in the task."""
         try:
-            super().emit(record)
-            if self.stream and _size(self.stream.fileno()) > MAX_FILE_SIZE and not self._rotation_failed:
-                self._rotate(self.stream.fileno())
-        except OSError:
+            self.write_text(record, self.format(record))
+        except RecursionError:
+            raise
+        except Exception:
             self.handleError(record)
+
+    def write_text(self, record: logging.LogRecord, text: str) -> None:
+        """Append the text of a record to the file. Raises OSError, or ValueError if the application has closed the file."""
+        self.reopenIfNeeded()
+        if self.stream is None:
+            self.stream = self._open()
+        self.stream.write(text + self.terminator)
+        self.stream.flush()
+        if _size(self.stream.fileno()) > MAX_FILE_SIZE and not self._rotation_failed:
+            self._rotate(self.stream.fileno())
 
     def _rotate(self, file: int) -> None:
         try:

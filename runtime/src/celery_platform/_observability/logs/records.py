@@ -14,7 +14,7 @@ import sys
 import traceback
 from collections.abc import Callable, Mapping
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, ClassVar, cast
+from typing import TYPE_CHECKING, Any, ClassVar
 
 from celery import Celery, signals
 from celery._state import get_current_worker_task
@@ -212,11 +212,14 @@ def _make_record(make: Callable[..., logging.LogRecord], *arguments: Any, **opti
     except Exception as error:
         report_logging_error("log record factory", arguments[0], error)
         record = logging.LogRecord(*arguments, **options)
-    if not isinstance(record, Record):
-        record.__class__ = _record_class(type(record))  # type: ignore[arg-type]  # mypy does not consider a class hashable
-        # An exception would propagate to the task that is logging.
-        with contextlib.suppress(Exception):
-            cast(Record, record).enter()
+    if isinstance(record, Record):
+        return record
+    record.__class__ = _record_class(type(record))  # type: ignore[arg-type]  # mypy does not consider a class hashable
+    try:
+        record.enter()  # type: ignore[attr-defined]
+    except Exception:
+        # The exception would propagate to the task that is logging.
+        return record
     return record
 
 
