@@ -21,6 +21,7 @@ from celery_platform._execution import (
     exits,
     gevent_pool,
     holding,
+    idle_ticks,
     interruptions,
     keepalive,
     outcome_queue,
@@ -102,6 +103,7 @@ def _install_execution(app: Celery, settings: Settings) -> None:
     discarding.install(app)
     shared_memory.install()
     timers.install()
+    idle_ticks.install()
     admission.install(app, settings)
     batching.install(app, settings)
     pausing.install(app, settings)
