@@ -8,10 +8,12 @@ import os
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
+from datetime import datetime
 
 import pytest
 import redis
 from celery import Celery, states
+from celery.app.task import Context
 from kombu import Connection
 
 from celery_platform._brokers.redis import consuming, message, transport
@@ -35,6 +37,24 @@ def report(self):
 @app.task(name="add")
 def add(a, b):
     return a + b
+"""
+TICKS = """
+import os
+from unittest.mock import patch
+from celery.signals import worker_ready
+from kombu.asynchronous import get_event_loop
+
+@worker_ready.connect
+def count_removals(sender, **_):
+    hub, pool = get_event_loop(), sender.pool._pool
+    if not pool._all_inqueues:
+        hub.call_later(0.1, count_removals, sender)
+        return
+    with patch.object(hub, "_unregister") as unregister:
+        pool.on_poll_start()
+    with open("new", "w") as file:
+        file.write(str(unregister.call_count))
+    os.rename("new", "removed")
 """
 
 
@@ -93,6 +113,30 @@ def test_script_stores_and_publishes_what_celery_does(backend, monkeypatch, earl
         return json.loads(stored) | {"task_id": "", "date_done": ""}, published == [stored], round(backend.client.ttl(key), -2)
 
     assert outcome("scripted", True) == outcome("plain", False)
+
+
+@pytest.mark.parametrize("state", [states.STARTED, states.SUCCESS])
+@pytest.mark.parametrize("settings", [{}, {"timezone": "Asia/Tehran"}, {"result_extended": True}], ids=str)
+@pytest.mark.parametrize("fields", [None, {}, {"group": "all", "parent_id": "first", "task": "add"}], ids=str)
+def test_state_has_the_fields_of_celery(backend, state, settings, fields):
+    app = Celery(backend=backend.url, set_as_current=False)
+    app.conf.update(settings)
+    request = None if fields is None else Context(fields, _children=[app.AsyncResult("child")])
+
+    stored = json.loads(app.backend._encode_state("task", 1, state, None, request))
+
+    expected = json.loads(app.backend.encode(app.backend._get_result_meta(1, state, None, request) | {"task_id": "task"}))
+    for meta in (stored, expected):
+        meta["date_done"] = meta["date_done"] and datetime.fromisoformat(meta["date_done"]).tzname()
+    assert list(stored.items()) == list(expected.items())
+
+
+def test_idle_worker_does_not_unregister_the_pipes_of_its_pool(site: Site, redis_url: str) -> None:
+    site.set(broker_url=f"{redis_url}/0", queues='["default"]')
+    site.write(SHOP + TICKS)
+    with site.worker("--concurrency=2", "--without-mingle"):
+        wait_for("the ticks", (site.folder / "removed").exists, why=site.log)
+    assert (site.folder / "removed").read_text() == "0"
 
 
 def test_success_of_another_run_is_not_overwritten(backend):

@@ -112,7 +112,7 @@ def test_main_process_disregards_earlier_states(clock, is_redelivered, state, ex
 
 @pytest.mark.parametrize(("of_task", "of_call", "expected"), [(False, False, False), (False, True, True), (True, True, True)])
 def test_call_can_ignore_its_result(of_task, of_call, expected):
-    assert ordering.ignores_success(SimpleNamespace(ignore_result=of_task, request=Context(ignore_result=of_call))) is expected
+    assert ordering.ignores_success(SimpleNamespace(ignore_result=of_task), Context(ignore_result=of_call)) is expected
 
 
 @pytest.mark.parametrize("zone", ["UTC", "Asia/Tokyo", "America/Lima"])

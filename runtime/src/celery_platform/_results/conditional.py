@@ -11,11 +11,13 @@ import threading
 from collections.abc import Callable
 from contextlib import nullcontext
 from contextvars import ContextVar
+from datetime import UTC, datetime
 from functools import cached_property
 from types import FunctionType
 from typing import Any
 
-from celery import Celery, signals, states
+from celery import VERSION, Celery, signals, states
+from celery.backends.base import Backend
 from celery.backends.redis import RedisBackend
 from celery.exceptions import BackendStoreError
 from kombu.exceptions import EncodeError
@@ -23,6 +25,7 @@ from kombu.utils.encoding import bytes_to_str
 from redis import Redis, exceptions
 from redis.sentinel import MasterNotFoundError
 
+from celery_platform._brokers.errors import is_out_of_memory
 from celery_platform._brokers.redis.failover import ensure_connected
 from celery_platform._brokers.redis.lua import Script
 from celery_platform._serialization.keyring import RESULT, bound_to
@@ -36,6 +39,8 @@ BYPASSED = frozenset(
     {"store_result", "_store_result", "encode_result", "_get_task_meta_for", "get", "set", "_set", "_set_with_state", "ensure"}
     | {"_create_client", "_get_client"}
 )
+#: Whether Celery dates a final state in the application's time zone, and not in UTC.
+DATES_IN_OWN_ZONE = VERSION[:2] >= (5, 5)
 #: While a RETRY that has waited is being stored: whether it may replace a stored state.
 replaceable: ContextVar[Callable[[Any], bool] | None] = ContextVar("replaceable", default=None)
 _in_worker = False
@@ -59,6 +64,20 @@ def install(app: Celery) -> None:
 
 def _is_stock(method: object) -> bool:
     return type(method) is FunctionType and method.__globals__["__name__"].startswith(("celery.backends.", "celery_platform."))
+
+
+def _run_directly(client: Any, key: Any, arguments: tuple[Any, ...]) -> Any:
+    """Run the script on a client's own connection. The client's layers for retries and metrics cost as much as the command."""
+    connection = client.connection
+    ensure_connected(connection)
+    try:
+        connection.send_command(*STORE_STATE.command([key], *arguments))
+        return connection.read_response()
+    except exceptions.ResponseError as error:
+        if not (isinstance(error, exceptions.NoScriptError) or is_out_of_memory(error)):
+            raise
+    # Redis has written nothing. The client loads a missing script, and repeats a write that a full Redis has refused.
+    return STORE_STATE.run(client, [key], *arguments)
 
 
 class ConditionalBackend(RedisBackend):
@@ -132,9 +151,30 @@ class ConditionalBackend(RedisBackend):
         return stored is not False
 
     def _encode_state(self, task_id: str, result: Any, state: str, traceback: Any, request: Any) -> Any:
-        meta = self._get_result_meta(result=result, state=state, traceback=traceback, request=request)
+        if self._has_basic_states:
+            meta = self._basic_state(result, state, traceback, request)
+        else:
+            meta = self._get_result_meta(result=result, state=state, traceback=traceback, request=request)
         meta["task_id"] = bytes_to_str(task_id)
         return self.encode(meta)
+
+    @cached_property
+    def _has_basic_states(self) -> bool:
+        is_customised = getattr(self._get_result_meta, "__func__", None) is not Backend._get_result_meta
+        return _is_stock(Backend._get_result_meta) and not is_customised and not self.app.conf.find_value_for_key("extended", "result")
+
+    def _basic_state(self, result: Any, state: str, traceback: Any, request: Any) -> dict[str, Any]:
+        """Return the same as Celery's `_get_result_meta` without `result_extended`, which that method looks up for each state."""
+        date_done = None
+        if state in self.READY_STATES:
+            date_done = (self.app.now() if DATES_IN_OWN_ZONE else datetime.now(UTC)).isoformat()
+        children = self.current_task_children(request)
+        meta = {"status": state, "result": result, "traceback": traceback, "children": children, "date_done": date_done}
+        if group := getattr(request, "group", None):
+            meta["group_id"] = group
+        if parent := getattr(request, "parent_id", None):
+            meta["parent_id"] = parent
+        return meta
 
     def _run(self, key: Any, *arguments: Any) -> Any:
         """Return the script's reply, or False if Celery's commands must be used.
@@ -145,7 +185,7 @@ class ConditionalBackend(RedisBackend):
         client = self._script_client()
         try:
             if client.connection:
-                ensure_connected(client.connection)
+                return _run_directly(client, key, arguments)
             return STORE_STATE.run(client, [key], *arguments)
         except BaseException as error:
             if kept := client.connection:

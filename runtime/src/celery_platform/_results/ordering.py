@@ -142,15 +142,15 @@ def backdate(backend: Backend, task_id: str, moment: float) -> None:
         model._default_manager.filter(task_id=task_id).update(date_done=datetime.fromtimestamp(moment, zone))
 
 
-def ignores_success(task: Task) -> bool:
-    """Return whether Celery stores no state if the task's current run succeeds."""
-    return bool(task.request.ignore_result) or _ignores_errors(task)
+def ignores_success(task: Task, request: Any) -> bool:
+    """Return whether Celery stores no state if a run succeeds."""
+    return bool(request.ignore_result) or _ignores_errors(task, request)
 
 
-def _ignores_errors(task: Task) -> bool:
+def _ignores_errors(task: Task, request: Any) -> bool:
     # For errors, older versions of Celery disregard a call's `ignore_result` option.
     resolve = getattr(trace, "get_actual_ignore_result", None)
-    return bool(resolve(task, task.request) if resolve else task.ignore_result)
+    return bool(resolve(task, request) if resolve else task.ignore_result)
 
 
 def _storing_state_first(retry: Callable[..., Any]) -> Callable[..., Any]:
@@ -194,7 +194,7 @@ def _stores_retry(task: Task, max_retries: int | None) -> bool:
     limit = task.max_retries if max_retries is None else max_retries
     if limit is not None and request.retries >= limit:
         return False
-    return not _ignores_errors(task) or bool(task.store_errors_even_if_ignored)
+    return not _ignores_errors(task, request) or bool(task.store_errors_even_if_ignored)
 
 
 def _can_store_now(backend: Backend) -> bool:

@@ -87,9 +87,9 @@ def attempt(backend: Backend, may_pause: bool = True) -> Iterator[None]:
     started = time.monotonic()
     if may_pause and started < _paused_until.get(backend.url, 0):
         raise OperationalError("The result backend is unavailable")
+    token = _is_attempt.set(True)
     try:
-        with assigned(_is_attempt, True):
-            yield
+        yield
     except Exception as error:
         # kombu's OperationalError concerns the broker.
         if is_outage(backend, error) and not isinstance(error, OperationalError):
@@ -99,6 +99,8 @@ def attempt(backend: Backend, may_pause: bool = True) -> Iterator[None]:
                 _outage[FIRST] = started
             _outage[LATEST] = time.monotonic()
         raise
+    finally:
+        _is_attempt.reset(token)
     if _paused_until.pop(backend.url, None) is not None:
         _outage[FIRST] = 0
 

@@ -42,13 +42,15 @@ def install(app: Celery, settings: Settings) -> None:
                 names.add(task.name)
 
     def store(task: Task, task_id: str, **_: object) -> None:
-        if task.name in names and not task.request.is_eager and not ignores_success(task):
-            _store_started(task, task_id)
+        request = task.request
+        if task.name in names and not request.is_eager and not ignores_success(task, request):
+            _store_started(task, task_id, request)
 
     def withdraw(task: Task, task_id: str, state: str | None = None, retval: object = None, **_: object) -> None:
+        request = task.request
         # Celery stores no state for these outcomes. A replacement has the same ID, and may be storing its own state right now.
-        is_unstored = state in (states.IGNORED, states.REJECTED) or ignores_success(task)
-        if is_unstored and task.request in _earlier and str(retval) != REPLACED:
+        is_unstored = state in (states.IGNORED, states.REJECTED) or ignores_success(task, request)
+        if is_unstored and request in _earlier and str(retval) != REPLACED:
             _restore_earlier(task, task_id)
 
     signals.worker_init.connect(take_over, weak=False)
@@ -56,10 +58,11 @@ def install(app: Celery, settings: Settings) -> None:
     signals.task_postrun.connect(withdraw, weak=False)
 
 
-def _store_started(task: Task, task_id: str) -> None:
+def _store_started(task: Task, task_id: str, request: Context) -> None:
     try:
-        with attempt(task.backend):
-            _replace_earlier(task, task_id)
+        backend = task.backend
+        with attempt(backend):
+            _replace_earlier(backend, task_id, request)
     except (AttributeError, NotImplementedError):
         logger.debug("The result backend of task %s does not store states", task.name)
     except Exception as error:
@@ -68,21 +71,20 @@ def _store_started(task: Task, task_id: str) -> None:
         logger.warning("Cannot store the STARTED state of task %s[%s]. Running it anyway: %s", task.name, task_id, type(error).__name__)
 
 
-def _replace_earlier(task: Task, task_id: str) -> None:
-    backend, request = task.backend, task.request
-    if isinstance(backend, ConditionalBackend) and backend.store_first_state(task_id, _process(task), states.STARTED, request):
+def _replace_earlier(backend: Any, task_id: str, request: Context) -> None:
+    if isinstance(backend, ConditionalBackend) and backend.store_first_state(task_id, _process(request), states.STARTED, request):
         _earlier[request] = {"status": states.PENDING}
         return
     # Neither the read, unlike get_state(), nor the write is retried, so the task does not wait for a backend that is down.
     earlier = backend._get_task_meta_for(task_id)
     if earlier["status"] in states.ALL_STATES and earlier["status"] != states.SUCCESS:
         with no_retries():
-            backend.store_result(task_id, _process(task), states.STARTED, request=request)
+            backend.store_result(task_id, _process(request), states.STARTED, request=request)
         _earlier[request] = earlier
 
 
-def _process(task: Task) -> dict[str, Any]:
-    return {"pid": os.getpid(), "hostname": task.request.hostname}
+def _process(request: Context) -> dict[str, Any]:
+    return {"pid": os.getpid(), "hostname": request.hostname}
 
 
 def _restore_earlier(task: Task, task_id: str) -> None:
@@ -93,7 +95,7 @@ def _restore_earlier(task: Task, task_id: str) -> None:
         earlier = {"status": states.PENDING}
     try:
         current = task.backend._get_task_meta_for(task_id)
-        if (current["status"], current["result"]) == (states.STARTED, _process(task)):
+        if (current["status"], current["result"]) == (states.STARTED, _process(task.request)):
             task.backend.store_result(task_id, earlier.get("result"), earlier["status"], earlier.get("traceback"), request=task.request)
     except Exception as error:
         logger.warning("Cannot remove the STARTED state of task %s[%s]: %s", task.name, task_id, type(error).__name__)
