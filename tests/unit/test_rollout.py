@@ -1,6 +1,7 @@
 """The outcome of a deploy for every combination of three hosts' states and results, and the order in which they switch."""
 
 import itertools
+import random
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.play_hosts import switch_order
@@ -140,6 +141,32 @@ def test_repeated_deploy_begins_at_the_host_that_has_failed():
     checks = {"host1": {}, "host2": {"new_revision": True}, "host3": {"untested": True}}
     hostvars = {name: {"__celery_app_checked": check | {"runs_workers": True, "current": OLD}} for name, check in checks.items()}
     assert switch_order({"celery_worker": NAMES}, hostvars) == ["host3", "host2", "host1"]
+
+
+def fleet_of(sizes):
+    """Return the checks of hosts whose names put the hosts of each queue next to each other. All of them also consume `default`."""
+    queues = {f"{queue}-{number:02}": [queue, "default"] for queue, size in sizes.items() for number in range(size)}
+    return {host: {"__celery_app_checked": {"queues": own, "runs_workers": True, "current": OLD}} for host, own in queues.items()}
+
+
+@pytest.mark.parametrize("seed", range(30))
+def test_no_default_batch_has_all_hosts_of_a_queue(seed):
+    generator = random.Random(seed)
+    sizes = {f"queue{number}": generator.choice((1, 2, 2, 3, 7)) for number in range(generator.randint(4, 12))}
+    hostvars = fleet_of(sizes | {"large": 4})
+
+    _, *order = switch_order({"celery_worker": list(hostvars)}, hostvars)
+
+    size = len(hostvars) // 4
+    for start in range(0, len(order), size):
+        queues = [host.partition("-")[0] for host in order[start : start + size]]
+        assert not [queue for queue, total in sizes.items() if queues.count(queue) == total > 1]
+
+
+@pytest.mark.parametrize("sizes", [{"mail": 2, "reports": 5}, {"mail": 12}])
+def test_small_or_uniform_fleet_switches_by_name(sizes):
+    hostvars = fleet_of(sizes)
+    assert switch_order({"celery_worker": list(hostvars)[::-1]}, hostvars) == sorted(hostvars)
 
 
 def test_rejection_restores_no_host_of_another_application():

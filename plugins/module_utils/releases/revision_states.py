@@ -111,6 +111,8 @@ def _check(module: AnsibleModule, systemd: Systemd) -> Result:
     return result | {
         "revisions": check.descriptions,
         "runs_workers": check.runs_workers(),
+        "application": revisions.application,
+        "queues": params.get("queues", []),
         "untested": check.is_untested(),
         "changed": bool(stale or systemd.removed),
         "removed": stale,

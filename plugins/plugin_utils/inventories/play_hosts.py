@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 #: The results of the check that make a host a better canary, most important first. A host whose test has not passed precedes the others,
 #: so that a repeated deploy stops there again.
 _SWITCHES_EARLIER = ("runs_workers", "current", "untested", "new_revision")
+#: The number of hosts from which a default batch, a quarter of them, has more than one host.
+_BATCHED_FROM = 8
 
 
 def hosts_of(groups: Mapping[str, Sequence[str]], pattern: str) -> list[str]:
@@ -32,4 +35,21 @@ def switch_order(groups: Mapping[str, Sequence[str]], hostvars: Mapping[str, Map
         return hosts
     checks = {host: hostvars[host].get("__celery_app_checked") for host in hosts if host in hostvars}
     reached = {host: check for host, check in checks.items() if check is not None}
-    return sorted(reached, key=lambda host: ([not reached[host].get(key) for key in _SWITCHES_EARLIER], host)) or ["!all"]
+    order = _spread(reached) if len(reached) >= _BATCHED_FROM else sorted(reached)
+    return sorted(order, key=lambda host: [not reached[host].get(key) for key in _SWITCHES_EARLIER]) or ["!all"]
+
+
+def _spread(checks: Mapping[str, Mapping[str, Any]]) -> list[str]:
+    """Sort hosts so that the consumers of each queue are far apart, and no batch has all of them.
+
+    A host with several queues is placed by the queue that has the fewest hosts. No order helps a queue that has only one.
+    """
+    consumers: dict[tuple[str, str], list[str]] = defaultdict(list)
+    for host in sorted(checks):
+        for queue in set(checks[host].get("queues", ())):
+            consumers[checks[host].get("application", ""), queue].append(host)
+    places: dict[str, tuple[float, tuple[str, str]]] = {}
+    for queue, hosts in sorted(consumers.items(), key=lambda item: (len(item[1]) == 1, len(item[1]), item[0])):
+        for position, host in enumerate(hosts):
+            places.setdefault(host, ((position + 0.5) / len(hosts), queue))
+    return sorted(checks, key=lambda host: (places.get(host, (0.5, ("", ""))), host))

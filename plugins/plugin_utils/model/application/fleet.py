@@ -106,16 +106,25 @@ class Fleet(Section):
         fleets = site.inventory.sorted_by_application(site.inventory.members(("celery_worker", "celery_beat")))
         return {name: hosts for name, hosts in fleets.items() if not set(hosts).isdisjoint(site.machine_names)}
 
+    def _queues_of(self, host: str) -> list[str]:
+        if host not in self.settings.group("celery_worker"):
+            return []
+        return [queue for worker in self.model.site.inventory.workers([host]) for queue in queue_list(worker["queues"])]
+
+    @derived
+    def consumed_queues(self) -> list[str]:
+        """The queues of this host's workers."""
+        return self._queues_of(self.settings.host)
+
     @derived
     def duties(self) -> dict[str, Any]:
         """The `queues` of each host, whether it runs `beat`, and whether its machine `is_shared` with other applications."""
         application = self.model.celery_app
         settings, site = self.settings, self.model.site
         machines = site.inventory.machine_names(site.inventory.members(("celery_worker", "celery_beat")))
-        workers = {host: site.inventory.workers([host]) for host in application.hosts if host in settings.group("celery_worker")}
         return {
             host: {
-                "queues": [queue for worker in workers.get(host, ()) for queue in queue_list(worker["queues"])],
+                "queues": self._queues_of(host),
                 "beat": host in settings.group("celery_beat"),
                 "is_shared": len(machines.get(host, ())) > 1,
             }
