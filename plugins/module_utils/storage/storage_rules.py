@@ -143,7 +143,7 @@ def _readers(before: Profile, after: Profile) -> Iterator[Change]:
         yield Change("tasks", f"celery_app_queues no longer contains {name}", remedy, in_queue)
     if before.broker.broker == after.broker.broker == "redis" and before.reads_scheduled and not after.reads_scheduled:
         description = "celery_app_settings.redis_transport changes to kombu, which does not read scheduled tasks"
-        remedy = "Wait until they have run, or run `celery-platform scheduled run-now --all`."
+        remedy = "Wait until they have run, or run `celery-stack exec celery-platform scheduled run-now --all`."
         yield Change("tasks", description, remedy, lambda row: bool(row["kind"] == "scheduled"))
 
 
@@ -168,8 +168,9 @@ def _code(before: Profile, after: Profile, rollback: bool) -> Iterator[Change]:
                 ROLLBACK_REMEDY
                 if rollback
                 else (
-                    f"{advice} until these tasks have run, or remove them with `celery-platform scheduled cancel --all --task NAME` and "
-                    "`celery-platform dead-letters purge --all --task NAME`."
+                    f"{advice} until these tasks have run, or remove them with "
+                    "`celery-stack exec celery-platform scheduled cancel --all --task NAME` and "
+                    "`celery-stack dead-letters purge --all --task NAME`."
                 )
             )
             names = listed(lost) if lost else "that are waiting"
