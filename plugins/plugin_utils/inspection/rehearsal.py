@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from ...module_utils.releases.application_script import ANSWER
 from .. import paths
 from ..inventories.password_pipes import serve
 from ..syntax.containers import compose_settings
@@ -79,10 +80,12 @@ def rehearse(
         proposal.obstacles += lab_login_obstacles(report, str(inputs["lab_password"]))
     variables |= compose_settings(settings)
     options = [option for option in inputs["options"] if option not in ("", "--broker", "--database")]
+    # A deploy's first host also describes the release in its check.
+    check = ["check", *options, "--answer"]
     program = ("-P", str(PROBE)) if loaded.marked.sent else ("-m", "celery_platform.cli")
     # A library's warning would precede the error.
-    status, text = execute(installation, loaded.candidate, variables, "python", "-W", "ignore", *program, "check", *options)
-    lines = text.splitlines()
+    status, text = execute(installation, loaded.candidate, variables, "python", "-W", "ignore", *program, *check)
+    lines = [line for line in text.splitlines() if not line.startswith(ANSWER)]
     proposal.undecided += [f"Check: {line.removeprefix('Warning: ')}" for line in lines if line.startswith("Warning: ")]
     if not all("time_limit" in worker for worker in proposal.settings["celery_worker_list"]):
         proposal.undecided += [line for line in lines if line.startswith("Default time limit")]

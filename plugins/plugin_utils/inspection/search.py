@@ -13,7 +13,7 @@ from pathlib import Path
 IGNORED = {"tests", "test", "testing", "docs", "examples", "example_dags", "migrations"}
 #: Only files that contain one of these are parsed.
 RELEVANT = re.compile(r"(?i)celery|queue\s*=|send_task|def setup\(|execute_from_command_line|DJANGO_SETTINGS_MODULE")
-IMPORT = re.compile(r"(?m)^\s*(?:from|import) +(\w[\w.]*)")
+IMPORT = re.compile(r"(?m)^\s*(?:lazy +)?(?:from|import) +(\w[\w.]*)")
 TASK = re.compile(r"(?m)^@(\w+\.task|shared_task)\b")
 REMOTE_CONTROL = re.compile(r"\bcontrol\.(inspect|revoke|terminate)\b|\bAsyncResult\([^\n]*\)\.revoke\(|\b\w*(task|result)\.revoke\(")
 SETTINGS_MODULE = re.compile(r"""setdefault\(\s*["']DJANGO_SETTINGS_MODULE["'],\s*f?["']([\w.-]+)""")

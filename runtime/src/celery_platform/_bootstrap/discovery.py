@@ -16,6 +16,7 @@ from celery.utils.imports import cwd_in_path, import_from_cwd
 
 from celery_platform._compat import early_binding, tracer
 from celery_platform._core import monkey  # noqa: F401 - records whether gevent has patched the process before the application can
+from celery_platform._core.signatures import signature_of
 from celery_platform.exceptions import BadApplication
 
 
@@ -115,7 +116,7 @@ def _call_factory(found: object, module: ModuleType, attribute: str) -> object:
         return found
     required = [
         parameter.name
-        for parameter in inspect.signature(found).parameters.values()
+        for parameter in signature_of(found).parameters.values()
         if parameter.default is parameter.empty and parameter.kind not in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD)
     ]
     if required:

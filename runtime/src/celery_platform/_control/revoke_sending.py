@@ -6,7 +6,6 @@ A sender that cannot store it, such as a monitor, waits until a worker has done 
 from __future__ import annotations
 
 import functools
-import inspect
 import time
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
@@ -19,6 +18,7 @@ from celery_platform._brokers.errors import BROKER_ERRORS, Blocked, OutcomeUnkno
 from celery_platform._control.revoke_stores import REVOKE_COMMANDS, STORED, RevokeStore, revoke_store, revokes_in
 from celery_platform._control.validation import VALIDATORS, without_missing_ids
 from celery_platform._core import patches
+from celery_platform._core.signatures import signature_of
 from celery_platform.settings import Settings
 
 #: Seconds to wait for a worker's confirmation, if the caller has not asked for replies.
@@ -63,7 +63,7 @@ def _storing_revokes(broadcast: Callable[..., Any]) -> Callable[..., Any]:
         sender: _Sender | None = vars(control.app).get(_SENDER)
         if sender is None or command not in REVOKE_COMMANDS:
             return broadcast(control, command, *args, **options)
-        call = inspect.signature(broadcast).bind(control, command, *args, **options)
+        call = signature_of(broadcast).bind(control, command, *args, **options)
         given = call.arguments
         if other_brokers.is_foreign(control.app, given.get("connection")):
             return broadcast(*call.args, **call.kwargs)

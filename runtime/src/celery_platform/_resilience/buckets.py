@@ -23,6 +23,7 @@ from kombu.utils import json
 
 from celery_platform._brokers.lanes import divided
 from celery_platform._core.constants import BUILT_IN_PREFIXES
+from celery_platform._core.signatures import signature_of
 from celery_platform._resilience.gates import Gate
 from celery_platform.settings import Settings
 from celery_platform.settings.values import _KeyedLimit
@@ -70,7 +71,7 @@ class Buckets:
     """The buckets of one task."""
 
     def __init__(self, task: Task, limit: _KeyedLimit) -> None:
-        self._name, self._limit, self._signature = task.name, limit, inspect.signature(task.run)
+        self._name, self._limit, self._signature = task.name, limit, signature_of(task.run)
         kinds = {name: parameter.kind for name, parameter in self._signature.parameters.items()}
         variadic = {inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD}
         #: With *args, the value could be passed in a position that the signature does not reveal.

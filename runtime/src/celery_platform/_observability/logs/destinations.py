@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import inspect
 import io
 import logging
 import os
@@ -30,6 +29,7 @@ from celery_platform._compat import extensions
 from celery_platform._compat.conf import is_set
 from celery_platform._core import patches, sd_notify
 from celery_platform._core.masking import masker
+from celery_platform._core.signatures import signature_of
 from celery_platform._observability.logs import disclosure, formatters
 from celery_platform._observability.logs.handlers import File, Journal
 from celery_platform.settings import Settings
@@ -227,7 +227,7 @@ class _SharedLogging(Logging):
         set_up = super().setup_logging_subsystem
         if self.already_setup:
             return set_up(*args, **kwargs)
-        call = inspect.signature(set_up).bind(*args, **kwargs)
+        call = signature_of(set_up).bind(*args, **kwargs)
         if "log_level" in _destinations.settings.given:
             # In place of --loglevel, so that signal receivers get the effective level.
             call.arguments["loglevel"] = _destinations.settings.log_level

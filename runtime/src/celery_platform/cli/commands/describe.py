@@ -5,7 +5,6 @@ Later versions of the playbooks run it in this release, so a subject or key that
 
 from __future__ import annotations
 
-import inspect
 import os
 import re
 
@@ -16,6 +15,7 @@ from kombu import compression, serialization
 from celery_platform._bootstrap.pools import DEFAULT_CONCURRENCY
 from celery_platform._bootstrap.preload import load_tasks
 from celery_platform._brokers.app_routing import settings_of
+from celery_platform._core.signatures import signature_of
 from celery_platform._operations import survey
 from celery_platform._operations.pausing import current_pauses
 from celery_platform.cli._answers import print_answer
@@ -39,7 +39,7 @@ def code() -> None:
 def _parameters(task: Task) -> list[tuple[str, str, bool]] | None:
     """Return the name and the kind of each parameter, and whether it has a default. None if the task has no readable signature."""
     try:
-        parameters = inspect.signature(task.run).parameters.values()
+        parameters = signature_of(task.run).parameters.values()
     except (TypeError, ValueError):
         return None
     return [(parameter.name, parameter.kind.name, parameter.default is not parameter.empty) for parameter in parameters]
