@@ -1,5 +1,5 @@
 ---
-# The Django project in tests/projects, with the inventory that `celery-stack init --lab` writes for it.
+# The Django project in tests/projects on Python 3.15, with the inventory that `celery-stack init --lab` writes for it.
 # The steps `idempotence` and `check` test these rows of docs/reference/promises.md:
 # promise: `site.yml` runs a second time
 # promise: `site.yml` runs with `--check`

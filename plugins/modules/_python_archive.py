@@ -8,6 +8,7 @@ module: _python_archive
 short_description: Fetch a standalone Python with uv, and package it for a host
 description:
   - Private. uv verifies the download against its own list of checksums, and a local archive against I(sha256).
+  - A local archive is refused if its Python would not work on the host. Only the controller's cache is written, also in check mode.
 options:
   version: {description: "Such as C(3.12) or C(3.12.8).", type: str, required: true}
   architecture: {description: "The host's architecture, such as C(x86_64).", type: str, required: true}
@@ -16,6 +17,7 @@ options:
   mirror: {description: The URL of a mirror of python-build-standalone's releases., type: str, default: ""}
   archive: {description: An archive on the controller to use instead of a download., type: path}
   sha256: {description: The checksum of I(archive)., type: str}
+  variables: {description: The names of the application's environment variables., type: list, elements: str, default: []}
 author: Celery Platform
 """
 
@@ -24,18 +26,17 @@ path: {description: The archive for the host., returned: success, type: str}
 """
 
 import hashlib
-import os
+import json
 import re
-import subprocess
-import sys
 import tarfile
 import tempfile
+from collections.abc import Callable, Collection
 from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..module_utils.builds.moved_python import VARIABLES
 from ..module_utils.builds.python_download import PythonSource
-from ..module_utils.builds.requirements_file import without_logins
 from ..module_utils.host.generated import create_ignored
 
 
@@ -45,35 +46,50 @@ def _owned_by_root(member: tarfile.TarInfo) -> tarfile.TarInfo:
     return member
 
 
-def package(version: str, architecture: str, prefix: str, dest: str, mirror: str = "", archive: str = "", sha256: str = "") -> Path:
-    """Return the archive for a host, from the cache if possible. The arguments are the module's options.
+def package(
+    version: str,
+    architecture: str,
+    prefix: str,
+    dest: str,
+    mirror: str = "",
+    archive: str = "",
+    sha256: str = "",
+    variables: Collection[str] = (),
+    warn: Callable[[str], None] = print,
+) -> Path:
+    """Return the archive for a host, from the cache if possible. The arguments, except `warn`, are the module's options.
 
     Raises:
-        OSError: if uv cannot get that version, or the checksum differs.
+        OSError: if uv cannot get that version, the checksum differs, or the Python would not work on the host.
     """
     if not re.fullmatch(r"\w{1,20}", architecture):
         raise OSError("the host reports an invalid architecture")
-    request = f"cpython-{version}-linux-{architecture}-gnu"
-    result = Path(dest, f"{request}-{hashlib.sha256(f'{prefix} {sha256}'.encode()).hexdigest()[:12]}.tar.gz")
-    if result.exists():
-        return result
-    create_ignored(result.parent, mode=0o755)
-    with tempfile.TemporaryDirectory(dir=dest) as name:
-        work = Path(name).resolve()
-        environment = PythonSource(mirror, archive, sha256).environment(os.environ, version, architecture, work)
-        environment |= {"UV_PYTHON_DOWNLOADS": "manual", "UV_SYSTEM_CERTS": "1"}
-        command = [sys.executable, "-m", "uv", "python", "install", "--no-bin", f"--install-dir={work}/python", request]
-        done = subprocess.run(command, env=environment, capture_output=True, text=True, stdin=subprocess.DEVNULL, check=False)  # noqa: S603
-        if done.returncode:
-            raise OSError(" ".join(without_logins(done.stderr).split())[-800:])
-        installed = next(work.glob("python/cpython-*")).resolve()
-        # uv has written this machine's path into the configuration that compilers read.
-        for file in installed.glob("lib/python3*/_sysconfigdata_*.py"):
-            file.write_text(file.read_text().replace(str(installed), prefix))
-        with tarfile.open(work / result.name, "w:gz", compresslevel=1) as tar:
-            tar.add(installed, ".", filter=_owned_by_root)
-        (work / result.name).replace(result)
+    digest = hashlib.sha256(f"{prefix} {sha256}".encode()).hexdigest()[:12]
+    result = Path(dest, f"cpython-{version}-linux-{architecture}-gnu-{digest}.tar.gz")
+    # The warnings of a passed check. Its verdict depends on some of the variables.
+    verdict = result.with_name(".".join([result.name, *(name for name in VARIABLES if name in variables), "json"]))
+    if not result.exists() or (archive and not verdict.exists()):
+        create_ignored(result.parent, mode=0o755)
+        source = PythonSource(mirror, archive, sha256)
+        with tempfile.TemporaryDirectory(dir=dest) as name:
+            work = Path(name).resolve()
+            installed = source.unpack(version, architecture, work)
+            (work / verdict.name).write_text(json.dumps(source.check(installed, version, architecture, variables)))
+            _pack(installed, prefix, work / result.name)
+            (work / result.name).replace(result)
+            (work / verdict.name).replace(verdict)
+    if archive:
+        for warning in json.loads(verdict.read_text()):
+            warn(warning)
     return result
+
+
+def _pack(installed: Path, prefix: str, target: Path) -> None:
+    # uv has written this machine's path into the configuration that compilers read.
+    for file in installed.glob("lib/python3*/_sysconfigdata_*.py"):
+        file.write_text(file.read_text().replace(str(installed), prefix))
+    with tarfile.open(target, "w:gz", compresslevel=1) as tar:
+        tar.add(installed, ".", filter=_owned_by_root)
 
 
 def main() -> None:
@@ -85,15 +101,16 @@ def main() -> None:
             "mirror": {"type": "str", "default": "", "no_log": True},
             "archive": {"type": "path"},
             "sha256": {"type": "str"},
+            "variables": {"type": "list", "elements": "str", "default": []},
         },
         required_together=[("archive", "sha256")],
+        supports_check_mode=True,
     )
+    options = {name: value or "" for name, value in module.params.items()}
     try:
-        module.exit_json(changed=False, path=str(package(**{name: value or "" for name, value in module.params.items()})))
+        module.exit_json(changed=False, path=str(package(**options, warn=module.warn)))
     except OSError as error:
-        module.fail_json(
-            msg=f"Cannot get Python {module.params['version']}: {error}\nCheck celery_app_python and celery_app_python_download."
-        )
+        module.fail_json(msg=PythonSource(archive=options["archive"]).refusal(options["version"], error))
 
 
 if __name__ == "__main__":

@@ -68,6 +68,7 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.backups.data_identity import RECORD_SUFFIX
+from ..module_utils.builds.cache_expiry import build_caches, locked_build_caches
 from ..module_utils.host import safe_paths
 from ..module_utils.host.deployment_record import MARKER
 from ..module_utils.host.ownership import UNITS, UV_DIRECTORY, is_own_unit_file, remove_if_empty, takeover_record
@@ -110,8 +111,8 @@ class Removal:
         self._discard(*self._purged(uninstall.existing("/var/lib/prometheus/celery-platform")))
         for home in [*all_homes.values(), uninstall.MONITOR_HOME]:
             self._remove_releases(home)
-        with uninstall.locked_build_caches():
-            self._discard(*uninstall.build_caches(), UV_DIRECTORY)
+        with locked_build_caches():
+            self._discard(*build_caches(), UV_DIRECTORY)
         self._discard(*uninstall.files(self._shared), *([] if self._shared else self._module.params["certificates"]))
         self._discard(*uninstall.records(self._shared))
         self._remove_empty(*uninstall.PARENTS)

@@ -1,6 +1,5 @@
 """`celery-stack init` in an application's repository."""
 
-import hashlib
 import json
 import os
 import platform
@@ -9,7 +8,6 @@ import re
 import shutil
 import subprocess
 import sys
-import tarfile
 import zipfile
 from pathlib import Path
 
@@ -17,7 +15,7 @@ import pytest
 import yaml
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import rehearsal
 
-from support import REPOSITORY
+from support import REPOSITORY, python_archive
 from support.build_site import write
 from support.private_server import commit
 from support.targets import slow_cases
@@ -371,29 +369,56 @@ def test_question_names_the_files_that_gave_no_command(tmp_path):
     assert (status, "no command was taken from start.sh" in output) == (2, True), output
 
 
-def test_standalone_python_comes_from_the_inventorys_archive(tmp_path, monkeypatch):
+@pytest.fixture
+def without_download(tmp_path, monkeypatch):
+    """Return a function that runs `init` with further settings, for a project on this Python. The first run has failed to download it."""
     monkeypatch.setenv("UV_PYTHON_INSTALL_DIR", str(tmp_path / "managed"))
-    # The outdated pin ends the inspection before the installation, which keeps the test quick.
+    # The outdated pin ends the inspection before the installation, which keeps the tests quick.
     source = write(tmp_path / "shop", {"requirements.txt": "celery==5.0.5\n", "shop.py": APPLICATION})
-    name, archive = f"python3.{sys.version_info.minor}", source / "celery-stack/python.tar.gz"
-    files = {f"bin/{name}": f'#!/bin/sh\nexec {sys.executable} "$@"\n'}
-    variables = "# system configuration generated and used by the sysconfig module\nbuild_time_vars = {}\n"
-    files[f"lib/{name}/_sysconfigdata__linux.py"] = variables
-    write(tmp_path / "python", files)
-    (tmp_path / "python/bin" / name).chmod(0o755)
-    assert "uv cannot provide one" in init(source, f"--python={platform.python_version()}")[1]
-    with tarfile.open(archive, "w:gz") as tar:
-        tar.add(tmp_path / "python", "python")
+    output = init(source, f"--python={platform.python_version()}")[1]
+    assert "uv cannot provide one" in output
+    assert ("celery_app_python_download" in output, "celery_app_python to its path" in output) == (True, True), output
+    assert "uv python install" not in output.partition("Run:")[2]
     main = source / "celery-stack/inventory/group_vars/all/main.yml"
-    settings = main.read_text()
+    proposed = yaml.safe_load(main.read_text())
 
-    def report(checksum):
-        download = {"archive": "{{ inventory_dir }}/../python.tar.gz", "sha256": checksum}
-        main.write_text(settings + yaml.safe_dump({"celery_app_python_download": download}))
+    def report(**settings):
+        main.write_text(yaml.safe_dump(proposed | settings))
         status, output = init(source)
         assert (status, "Upgrade these packages" in output) == (0, True), output
+        assert yaml.safe_load(main.read_text()).items() >= settings.items()
         return output
 
-    assert "uv cannot provide one" not in report(hashlib.sha256(archive.read_bytes()).hexdigest())
-    assert "Hash mismatch" in report("f" * 64)
+    return report
+
+
+def test_standalone_python_comes_from_the_inventorys_archive(tmp_path, without_download):
+    download = python_archive.pack(python_archive.copy(tmp_path / "python", zones="/opt/elsewhere/zoneinfo"))
+    download["archive"] = "{{ inventory_dir }}/../../../python.tar.gz"
+
+    assert "it finds no time zones" in without_download(celery_app_python_download=download)
+    output = without_download(celery_app_python_download=download, celery_app_environment={"PYTHONTZPATH": "/usr/share/zoneinfo"})
+    assert "cannot provide" not in output
+    assert "Hash mismatch" in without_download(celery_app_python_download=download | {"sha256": "f" * 64})
     assert not list(tmp_path.glob("managed/cpython*"))
+
+
+def test_path_of_an_installed_python_needs_no_download(without_download):
+    path = f"/opt/team/bin/python3.{sys.version_info.minor}"
+
+    output = without_download(celery_app_python=path)
+
+    assert ("cannot provide" in output, f"{path} is assumed to be" in output) == (False, True), output
+
+
+@has_debians_python
+def test_check_describes_the_release_as_a_deploy_does(tmp_path):
+    # Only the description reads the tasks' signatures.
+    unreadable = (
+        "def fail(): raise RuntimeError('unreadable')\nclass Run:\n    __call__ = print\n    __signature__ = property(lambda _: fail())\n"
+    )
+    files = {"requirements.txt": "celery==5.7.0\n", "shop.py": f"{APPLICATION}{unreadable}mail.run = Run()\n"}
+
+    output = init(write(tmp_path, files), *LAB, "--worker=celery -A shop worker")[1]
+
+    assert "unreadable" in output.partition("The deploy's check fails:")[2], output

@@ -29,6 +29,8 @@ while not select.select([sys.stdin], [], [], 0.2)[0]:
     results.append(app.send_task("accounts.tasks.register", [str(uuid.uuid4())]))
 print(*{result.get(120).partition(",")[0] for result in results})
 """
+#: An unused Python and an old build cache, as earlier deploys would have left them.
+LEFTOVERS = "/opt/celery/shop/py3.12-uv", "/var/cache/celery-build/former"
 
 
 def stack(node, line):
@@ -73,6 +75,9 @@ def second_release(node, alerts):
 
     The webhook starts first, so that it would receive a wrong shutdown alert.
     """
+    python, cache = LEFTOVERS
+    node.host.check_output(f"mkdir {python} && touch {python}/.complete")
+    node.host.check_output(f"install -d -o celery-build {cache} && touch -d '31 days ago' {cache}")
     tasks = node.inventory.parents[1] / "accounts/tasks.py"
     tasks.write_text(tasks.read_text().replace("Hello", "Welcome"))
     with subprocess.Popen(node.ssh("celery-exec", "python", "-c", TRAFFIC), stdin=subprocess.PIPE, stdout=subprocess.PIPE) as traffic:
@@ -86,6 +91,14 @@ def test_first_deploy_has_run_the_test_task(node):
 
 def test_release_was_built_with_uv(node):
     assert node.host.check_output("cat /opt/celery/shop/current/venv/lib/*/site-packages/celery-*/INSTALLER") == "uv"
+
+
+def test_features_of_python_3_15_work_in_the_sandbox(node):
+    call = "app.send_task('accounts.tasks.use_new_features', [['سلام', '日本']]).get(120)"
+
+    found = json.loads(node.celery_python(f"import json; print(json.dumps({call}))"))
+
+    assert found == {"version": [3, 15], "was_imported": False, "text": "سلام 日本!", "child": "forkserver 9"}
 
 
 def test_task_uses_the_database_and_the_cache_and_is_found_with_its_log(node):
@@ -116,6 +129,12 @@ def test_database_schedule_runs(node):
 
 def test_second_release_takes_over_the_traffic(second_release):
     assert second_release == ["Hello", "Welcome"]
+
+
+@pytest.mark.usefixtures("second_release")
+def test_second_release_prunes_the_unused_python_and_the_old_cache(node):
+    assert [path for path in LEFTOVERS if node.host.file(path).exists] == []
+    assert node.host.file("/opt/celery/shop/current/venv/bin/python").exists
 
 
 @pytest.mark.usefixtures("second_release")

@@ -16,9 +16,8 @@ from typing import Any
 
 from ..host import systemctl
 from .build_home import Home
+from .cache_expiry import BUILD_CACHES, USER
 
-#: Made by roles/common/tasks/release.yml.
-USER = "celery-build"
 #: As for the services (roles/common/templates/sandbox.conf.j2), but for what compilers and their tests look at.
 SANDBOX = {
     "User": USER,
@@ -88,7 +87,7 @@ class Sandbox:
     def __init__(self, release: Path, folders: list[Path], group: str) -> None:
         self.folders = folders
         self.group = group
-        self.cache = Path("/var/cache", USER, group)
+        self.cache = Path(BUILD_CACHES, group)
         self.properties = dict(SANDBOX)
         # No dash: systemd applies the drop-ins of every prefix that ends in one, such as celery-.service.d (systemd.unit(5)).
         self.unit = f"celery_build_{hashlib.sha256(bytes(release)).hexdigest()[:12]}.service"

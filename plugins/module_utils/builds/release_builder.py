@@ -23,6 +23,7 @@ from ..host import safe_paths
 from . import build_sandbox, host_configuration, project_install, python_probe
 from .build_errors import BuildError, Conflict, HostError, host_cause, index_failure, offered_versions
 from .build_packages import installed_packages
+from .cache_expiry import locked_build_caches
 from .kept_archive import REQUIREMENT_FILES
 from .lock_sources import split_by_hashes
 from .logins import Netrc, variables_of_git, without_repository_logins
@@ -590,7 +591,8 @@ def exclusively(path: Path, archive: Path, steps: Callable[..., list[str]], warn
         try:
             if (path / ".complete").exists():
                 return []
-            return steps(lambda packages: installed_packages(packages, path.parent / ".build-packages", warn))
+            with locked_build_caches(fcntl.LOCK_SH):
+                return steps(lambda packages: installed_packages(packages, path.parent / ".build-packages", warn))
         finally:
             archive.unlink(missing_ok=True)
 

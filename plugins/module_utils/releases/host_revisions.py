@@ -11,7 +11,7 @@ from ..host import safe_paths
 from ..host.pending_files import files_of
 from ..host.systemd_units import DRAINED, Systemd
 from .release_history import History
-from .release_pruning import prune
+from .release_pruning import prune, prune_build_files
 from .revision_copies import copy
 from .revisions import RELEASE, contents_of, identity, units_of
 
@@ -94,5 +94,9 @@ class HostRevisions:
         return History(self.top, self._module.params["releases"], self._systemd)
 
     def prune_releases(self, history: History) -> None:
-        """Save the history, and remove the releases that are no longer needed."""
-        self._systemd.removed += prune(self._module, history, self._module.params["keep_releases"])
+        """Save the history, and remove the releases that are no longer needed, with unused Pythons and old build caches."""
+        removed = prune(self._module, history, self._module.params["keep_releases"])
+        # The passing of time alone must not change a host whose dry run has predicted no change.
+        if removed or self.new_revision():
+            removed += prune_build_files(history)
+        self._systemd.removed += removed

@@ -1,4 +1,4 @@
-"""Remove the releases that no service uses and no rollback needs."""
+"""Remove the releases that no service uses and no rollback needs, and the files that served to build them."""
 
 from __future__ import annotations
 
@@ -10,8 +10,10 @@ from contextlib import suppress
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..builds.cache_expiry import remove_old_caches
 from ..host.ownership import is_own_release
 from ..host.systemd_units import remove_files
+from .python_pruning import prune_pythons
 from .release_history import UNKNOWN, History
 from .revisions import RELEASE
 
@@ -51,6 +53,13 @@ def _remove(release: str) -> None:
         remove_files(f"{release}.tar.gz")
 
 
+def _linked_releases(history: History) -> set[str]:
+    """Return the releases of all applications' revisions. After a rename, the old application may still run from the same directory."""
+    applications = os.path.join(glob.escape(os.path.dirname(history.top)), "*")
+    links = [link for revision in ("next", "revisions/*") for link in glob.glob(f"{applications}/{revision}/{RELEASE}")]
+    return set(map(os.path.realpath, links))
+
+
 def prune(module: AnsibleModule, history: History, keep: int) -> list[str]:
     """Shorten the stack to `keep` entries below its top, remove the releases that are no longer needed, and return their paths.
 
@@ -59,10 +68,7 @@ def prune(module: AnsibleModule, history: History, keep: int) -> list[str]:
     """
     history.limit(keep)
     history.save()
-    # Of all applications: after a rename, the old application may still run from the same directory.
-    applications = os.path.join(glob.escape(os.path.dirname(history.top)), "*")
-    links = [link for revision in ("next", "revisions/*") for link in glob.glob(f"{applications}/{revision}/{RELEASE}")]
-    needed = {*map(os.path.realpath, links), *(os.path.join(history.folder, name) for name in retained(history, keep))}
+    needed = {*_linked_releases(history), *(os.path.join(history.folder, name) for name in retained(history, keep))}
     # A deploy that was interrupted before its build has left only an archive.
     found = {path.removesuffix(".tar.gz") for path in glob.glob(f"{glob.escape(history.folder)}/*")}
     stale = sorted(filter(is_own_release, found - needed))
@@ -71,3 +77,9 @@ def prune(module: AnsibleModule, history: History, keep: int) -> list[str]:
             module.run_command(["podman", "image", "rm", "--ignore", *image_names(path)])
         _remove(path)
     return [path for path in stale if not os.path.lexists(path)]
+
+
+def prune_build_files(history: History) -> list[str]:
+    """Remove the application's Pythons that no release on the host uses, and old build caches. Return their paths."""
+    directories = {history.folder, *map(os.path.dirname, _linked_releases(history))}
+    return prune_pythons(os.path.dirname(history.folder), directories) + remove_old_caches()

@@ -5,20 +5,19 @@ Every path needs proof: an exact name that contains "celery-platform", a signatu
 
 from __future__ import annotations
 
-import fcntl
 import fnmatch
 import glob
 import os
-import pwd
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from ..builds.cache_expiry import BUILD_CACHES
 from ..host import checks_layout
 from ..host.ownership import LOGROTATE_SIGNATURE, RECORDS, UNITS, contains, installed_record, is_managed, is_own_release, takeover_record
 from ..host.systemd_units import DRAINED
+from .python_pruning import installed_pythons
 from .release_history import HISTORY_FILE
 
 IMPLEMENTATIONS = ("redis", "valkey")
@@ -35,7 +34,6 @@ SERVICES = (
 #: The suffix of the record beside each ACL file that a role has written.
 ACL_RECORD = ".celery-platform.json"
 REDIS_SCRIPTS = "/usr/local/lib/celery-platform-redis"
-BUILD_CACHES = "/var/cache/celery-build"
 MONITOR_HOME = "/opt/celery-monitor"
 NAMED = (
     *checks_layout.FILES,
@@ -178,26 +176,8 @@ def release_files(home: str) -> list[str]:
     if not (found := releases(home)):
         return []
     support = [f"{home}/releases/{file}" for file in (HISTORY_FILE, ".building")]
-    support += sorted(map(os.path.dirname, glob.glob(f"{glob.escape(home)}/py3.*-uv*/.complete")))
+    support += installed_pythons(home)
     return existing(*support, *(path for release in found for path in (release, f"{release}.tar.gz")))
-
-
-@contextmanager
-def locked_build_caches() -> Iterator[None]:
-    """Keep other hosts from removing the same caches at the same time. A lab's hosts share the directory."""
-    with ExitStack() as stack:
-        with suppress(FileNotFoundError):
-            stack.callback(os.close, descriptor := os.open(BUILD_CACHES, os.O_RDONLY | os.O_DIRECTORY))
-            fcntl.flock(descriptor, fcntl.LOCK_EX)
-        yield
-
-
-def build_caches() -> list[str]:
-    """Return the download caches of the builds. They are named after the applications' groups, and belong to the build account."""
-    with suppress(KeyError):
-        builder = pwd.getpwnam("celery-build").pw_uid
-        return sorted(path for path in glob.glob(f"{BUILD_CACHES}/*") if os.lstat(path).st_uid == builder)
-    return []
 
 
 def retired_homes(homes: Mapping[str, str], parent: str = "/opt/celery") -> dict[str, str]:

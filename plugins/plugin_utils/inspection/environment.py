@@ -37,7 +37,7 @@ OWN = re.compile(
 HONOURED = (
     *(f"celery_app_{name}" for name in ("requirements", "lock_extras", "lock_groups", "install", "exclude", "include", "python_path")),
     *(f"celery_app_{name}" for name in ("build_environment", "build_packages", "packages", "writable_paths", "broker_url")),
-    "celery_app_python_download",
+    *("celery_app_python", "celery_app_python_download"),
     *("celery_app_sandbox_allow", "celery_app_runtime", "celery_broker", "lab_release", "lab_postgresql_extensions"),
 )
 

@@ -24,7 +24,7 @@ from ...module_utils.builds import host_configuration, lock_file, pins, wheels
 from ...module_utils.builds.build_errors import BuildError
 from ...module_utils.builds.build_system import builders, pyproject
 from ...module_utils.builds.project_install import VERSION_FILE, version_variables
-from ...module_utils.builds.python_download import PythonSource
+from ...module_utils.builds.python_download import OTHER_SOURCES, PythonSource
 from ...module_utils.builds.python_probe import path_file
 from ...module_utils.builds.required_python import required_python
 from ...module_utils.builds.requirements_file import (
@@ -208,6 +208,8 @@ class Installation:
     @cached_property
     def python(self) -> str:
         """The version that the hosts will run: the operator's choice, the team's version, or else preferably a Debian's."""
+        if named := re.search(r"/python(3\.\d+)$", self.installed_python):
+            return named[1]
         minors = [*DEBIAN_PYTHONS, *OTHER_PYTHONS]
         # Code for a Python that is too old most likely runs on the oldest supported version.
         own = [version if version in minors else minors[0] for version in (self.evidence.python or ())[:1]]
@@ -215,6 +217,12 @@ class Installation:
         preferred = [*reversed(self.system_pythons()), *reversed(self.debian_pythons())]
         choices = [*filter(self.allows, own), *preferred, *filter(self.allows, [*minors, *exact])]
         return self.answers.python or next(iter(choices), minors[0])
+
+    @property
+    def installed_python(self) -> str:
+        """The path of the hosts' own interpreter, if the inventory names one."""
+        python = str(self.answers.inventory.get("celery_app_python", ""))
+        return python if python.startswith("/") else ""
 
     @property
     def debian(self) -> str:
@@ -259,6 +267,9 @@ class Installation:
     def _create_python(self) -> str:
         """Create the environment `python` from the Python that the hosts will get. Return uv's error, or '' if it succeeds."""
         command = ["venv", "--no-project", f"--python=cpython@{self.python}", "python"]
+        if self.installed_python:
+            search_path = os.pathsep.join([os.path.dirname(self.installed_python), os.environ.get("PATH", os.defpath)])
+            return self.uv(*command, inherited=os.environ | {"PATH": search_path})
         if self.debian:
             return self.uv(*command)
         command.append("--managed-python")
@@ -267,6 +278,10 @@ class Installation:
             return self.uv(*command)
         mirror, archive, sha256 = (str(download.get(key) or "") for key in ("mirror", "archive", "sha256"))
         source = PythonSource(mirror, archive and project_path(archive), sha256)
+        if archive and not self._check_archive(source):
+            # Any installed Python serves for a draft, and the obstacle already names the fix.
+            self._create_draft_python("")
+            return ""
         environment = source.environment(os.environ, self.python, platform.machine(), self.work)
         environment |= {"UV_PYTHON_DOWNLOADS": "automatic", "UV_PYTHON_INSTALL_DIR": str(self.work / "standalone")}
         error = self.uv(*command, inherited=environment)
@@ -282,21 +297,38 @@ class Installation:
             problem = f"The application requires Python {self.requires_python}, but the hosts would run {self.python}."
             self.failure = Obstacle(f"{problem} Workers need {min(DEBIAN_PYTHONS)} or later. Widen the requirement, or use --python.")
         if error := self._create_python():
-            if self.debian:
+            if self.debian or self.installed_python:
                 problem = f"The application was not checked on Python {self.python}, which the hosts will use. uv cannot provide it"
+                advice = f"Install any build of Python {self.python} on this machine, and add it to the PATH."
             else:
                 problem = f"The hosts will get a standalone build of Python {self.python} from this machine, but uv cannot provide one"
-            problem += f":\n{error}"
+                advice = OTHER_SOURCES
             # Pins more often have wheels for an older version than for a newer one.
             other = next((one for one in self.system_pythons() if not self.uv("python", "find", "--no-project", one)), "")
-            self.obstacles.append(Obstacle(problem, f"{INIT} --python {other}" if other else f"uv python install {self.python}"))
-            wanted = ",".join(filter(None, (f">={min(DEBIAN_PYTHONS)}", self.requires_python.rpartition("|")[2])))
-            if all(
-                self.uv("venv", "--no-project", "--no-python-downloads", f"--python={one}", "python")
-                for one in (self.python, other or wanted)
-            ):
-                self.failure = self.failure or self.obstacles.pop()
-                self.uv("venv", "--no-project", f"--python={sys.executable}", "python")
+            if other:
+                advice += f" Alternatively, use Python {other}."
+            self.obstacles.append(Obstacle(f"{problem}:\n{error}\n{advice}", other and f"{INIT} --python {other}"))
+            self._create_draft_python(other)
+
+    def _check_archive(self, source: PythonSource) -> bool:
+        """Check the inventory's archive as a deploy does, and return whether it passes. Otherwise add an obstacle."""
+        (work := self.work / "archive").mkdir()
+        try:
+            # The hosts' architecture is unknown, and uv needs one only to name the directory.
+            directory = source.unpack(self.python, "x86_64", work)
+            self.undecided += source.check(directory, self.python, "", self.answers.variables)
+        except OSError as error:
+            self.obstacles.append(Obstacle(source.refusal(self.python, error)))
+            return False
+        return True
+
+    def _create_draft_python(self, other: str) -> None:
+        """Create the environment `python` from an installed Python. If none suits, the last obstacle becomes the `failure`."""
+        wanted = ",".join(filter(None, (f">={min(DEBIAN_PYTHONS)}", self.requires_python.rpartition("|")[2])))
+        command = ("venv", "--no-project", "--no-python-downloads")
+        if all(self.uv(*command, f"--python={one}", "python") for one in (self.python, other or wanted)):
+            self.failure = self.failure or self.obstacles.pop()
+            self.uv("venv", "--no-project", f"--python={sys.executable}", "python")
 
     def build(self, lines: list[Line], *, locked: bool) -> None:
         """Build the release from these requirements. An error becomes the `failure`."""

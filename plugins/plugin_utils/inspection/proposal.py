@@ -82,13 +82,14 @@ def _summary(proposal: Proposal, installation: Installation, loaded: Loaded) -> 
     report, unknown = loaded.marked, "unknown, because the application did not load" if loaded.plain.error else ""
     chosen = "--requirements" if installation.answers.requirements else "found in the source"
     scheduler = proposal.settings.get("celery_beat_scheduler") or report.scheduler
+    build = f"from {installation.debian}" if installation.debian else "a standalone build"
     results = {
         "Entry point": f"{loaded.candidate} ({loaded.candidate.origin})",
         "Settings": loaded.settings_module and f"{loaded.settings_module} ({loaded.settings_origin})",
         "Pins": f"resolved from {installation.pins_origin}"
         if installation.pins
         else f"{Path(installation.source if '://' not in installation.source else '', installation.requirements_file)} ({chosen})",
-        "Python": f"{installation.python} ({f'from {installation.debian}' if installation.debian else 'a standalone build'})",
+        "Python": f"{installation.python} ({installation.installed_python or build})",
         "Tasks": unknown or f"{len(report.tasks)}{f', such as {min(report.tasks)}' if report.tasks else ''} (the loaded application)",
         "Queues": "; ".join(f"{listed(names)} ({origin})" for origin, names in _queues_by_origin(installation, loaded).items()),
         "Schedule": unknown or f"{len(report.schedule)} in beat_schedule (the loaded application){scheduler and f'; {scheduler}'}",
@@ -146,7 +147,10 @@ def _unbuilt_package(proposal: Proposal, installation: Installation, loaded: Loa
 
 def _python(proposal: Proposal, installation: Installation) -> None:
     answers = installation.answers
-    if not installation.debian:
+    if installation.installed_python and not installation.debian:
+        assumption = f"{installation.installed_python} is assumed to be Python {installation.python} on the hosts"
+        proposal.unchecked.append(f"Python: {assumption}. The preflight of a deploy checks that it exists.")
+    elif not installation.debian:
         proposal.settings["celery_app_python"] = installation.python
     elif answers.is_lab:
         if installation.python == min(DEBIAN_PYTHONS):

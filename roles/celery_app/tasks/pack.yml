@@ -78,3 +78,13 @@
   when:
     - __celery_app.has_archive
     - __celery_app.in_image or not check_settings_without_hosts | default(false)
+
+# A Python that cannot be downloaded, or that would not work, must stop the run before a host changes.
+- name: Check the Python that the host will get
+  ansible.builtin.include_tasks:
+    file: python_archive.yml
+    apply:
+      tags: [always]
+  when:
+    - not check_settings_without_hosts | default(false)
+    - __celery_app.lacks_python

@@ -5,8 +5,7 @@
     apply:
       tags: [celery_app, celery_app_release]
   when:
-    - __celery_app.python_directory != ''
-    - __celery_app.python_directory ~ '/.complete' not in __probe.paths | default([])
+    - __celery_app.lacks_python
     - not ansible_check_mode
 
 - name: Install the release

@@ -75,6 +75,13 @@ class Release(Section):
         return f"{self.model.celery_app.home()}/py{version}-uv{checksum[:8]}"
 
     @derived
+    def lacks_python(self) -> bool:
+        """Whether the release needs a standalone Python that the host does not have yet."""
+        if not self.python_directory or self.model.celery_app.in_container:
+            return False
+        return f"{self.python_directory}/.complete" not in self.model.probe.optional.paths
+
+    @derived
     def interpreter(self) -> str:
         python = self.settings.text("celery_app_python")
         return f"{self.python_directory}/bin/python3.{python.split('.')[1]}" if self.python_directory else python
