@@ -411,13 +411,12 @@ def test_path_of_an_installed_python_needs_no_download(without_download):
     assert ("cannot provide" in output, f"{path} is assumed to be" in output) == (False, True), output
 
 
+@pytest.mark.slow
 @has_debians_python
 def test_check_describes_the_release_as_a_deploy_does(tmp_path):
     # Only the description reads the tasks' signatures.
-    unreadable = (
-        "def fail(): raise RuntimeError('unreadable')\nclass Run:\n    __call__ = print\n    __signature__ = property(lambda _: fail())\n"
-    )
-    files = {"requirements.txt": "celery==5.7.0\n", "shop.py": f"{APPLICATION}{unreadable}mail.run = Run()\n"}
+    unreadable = "class Run:\n    __call__ = print\n    __signature__ = property(lambda _: {}['unreadable'])\nmail.run = Run()\n"
+    files = {"requirements.txt": "celery==5.7.0\n", "shop.py": APPLICATION + unreadable}
 
     output = init(write(tmp_path, files), *LAB, "--worker=celery -A shop worker")[1]
 

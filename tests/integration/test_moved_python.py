@@ -8,11 +8,12 @@ import sys
 from pathlib import Path
 
 import pytest
+import yaml
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds import moved_python
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds.moved_python import UnusablePython
 from ansible_collections.celery_platform.stack.plugins.modules import _python_archive
 
-from support import python_archive
+from support import REPOSITORY, python_archive
 from support.build_site import write
 from support.python_archive import NAME, VERSION
 
@@ -82,7 +83,7 @@ def test_shared_library_outside_the_archive_is_refused(python, tmp_path):
 def test_python_without_a_module_for_builds_is_refused(python, module):
     shutil.rmtree(python / "lib" / NAME / module)
 
-    with pytest.raises(UnusablePython, match=f"No module named '{module}'"):
+    with pytest.raises(UnusablePython, match=f"ModuleNotFoundError.*'{module}'"):
         check(python)
 
 
@@ -117,6 +118,7 @@ def test_certificates_that_a_host_lacks_are_reported(python):
     assert check(python, variables=["SSL_CERT_FILE"]) == []
 
 
+@pytest.mark.slow
 def test_cached_archive_is_judged_again_with_other_variables(python, tmp_path):
     set_zones(python, "/opt/elsewhere")
     arguments = VERSION, platform.machine(), str(tmp_path / "host"), str(tmp_path / "cache")
@@ -129,3 +131,26 @@ def test_cached_archive_is_judged_again_with_other_variables(python, tmp_path):
     assert subprocess.check_output([tmp_path / "host/bin" / NAME, "-c", program], env={"PYTHONTZPATH": "/usr/share/zoneinfo"}) == b"UTC\n"
     with pytest.raises(UnusablePython, match="no time zones"):
         _python_archive.package(*arguments, **download)
+
+
+def test_dry_run_of_the_preflight_refuses_the_archive(python, tmp_path):
+    set_zones(python, "/opt/elsewhere")
+    variables = {
+        "ansible_connection": "local",
+        "ansible_python_interpreter": sys.executable,
+        "celery_app_name": "shop",
+        "celery_app_source": str(write(tmp_path / "shop", {"requirements.txt": "celery==5.7.0\n"})),
+        "celery_app_build_directory": str(tmp_path / "cache"),
+        "celery_app_python": VERSION,
+        "celery_app_python_download": python_archive.pack(python),
+    }
+    task = {"ansible.builtin.import_role": {"name": "celery_platform.stack.celery_app", "tasks_from": "pack.yml"}}
+    files = {"hosts.yml": {"celery_worker": {"hosts": {"one": variables}}}, "play.yml": [{"hosts": "all", "tasks": [task]}]}
+    write(tmp_path, {name: yaml.safe_dump(content) for name, content in files.items()})
+    environment = {"PATH": os.defpath, "HOME": str(tmp_path), "LC_ALL": "C.UTF-8", "ANSIBLE_CONFIG": str(REPOSITORY / "ansible.cfg")}
+    command = [sys.executable, "-m", "ansible", "playbook", "-i", "hosts.yml", "play.yml", "--check"]
+
+    run = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, stdin=subprocess.DEVNULL)
+
+    output = " ".join((run.stdout + run.stderr).split())
+    assert (run.returncode, "it finds no time zones" in output, f"File: {tmp_path}/python.tar.gz" in output) == (2, True, True), output

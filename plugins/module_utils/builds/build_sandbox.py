@@ -15,9 +15,10 @@ from pathlib import Path
 from typing import Any
 
 from ..host import systemctl
+from ..host.ownership import BUILD_CACHES, BUILD_USER
 from .build_home import Home
-from .cache_expiry import BUILD_CACHES, USER
 
+USER = BUILD_USER
 #: As for the services (roles/common/templates/sandbox.conf.j2), but for what compilers and their tests look at.
 SANDBOX = {
     "User": USER,

@@ -12,10 +12,8 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from ..host import safe_paths
+from ..host.ownership import BUILD_CACHES, BUILD_USER
 
-#: The build account, which roles/common/tasks/prepare_build.yml creates.
-USER = "celery-build"
-BUILD_CACHES = f"/var/cache/{USER}"
 #: Seconds from the creation of a cache to its removal.
 LIFETIME = 30 * 86400
 #: The suffix of a cache that is being removed. No group's name contains a colon.
@@ -39,7 +37,7 @@ def locked_build_caches(operation: int = fcntl.LOCK_EX) -> Iterator[None]:
 def build_caches() -> list[str]:
     """Return the download caches of the builds. They are named after the applications' groups, and belong to the build account."""
     with suppress(KeyError):
-        builder = pwd.getpwnam(USER).pw_uid
+        builder = pwd.getpwnam(BUILD_USER).pw_uid
         return sorted(path for path in glob.glob(f"{BUILD_CACHES}/*") if os.lstat(path).st_uid == builder)
     return []
 

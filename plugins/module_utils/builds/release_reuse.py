@@ -14,15 +14,7 @@ from typing import Any
 from packaging.specifiers import InvalidSpecifier, SpecifierSet
 
 from ..formats.release_files import KEPT_ARCHIVE
-from . import (
-    build_cache,
-    cache_expiry,
-    host_configuration,
-    kept_archive,
-    release_builder,
-    shared_environment,
-    uv_compatibility,
-)
+from . import build_cache, build_sandbox, host_configuration, kept_archive, release_builder, shared_environment, uv_compatibility
 from .build_errors import BuildError, HostError
 from .environment_inputs import Inputs, installer_settings
 from .managed_uv import ManagedUv, UvUnavailable
@@ -226,7 +218,7 @@ class LinkedRelease(RecordedRelease):
         if self.sandbox:
             # Only the directories: the build can then replace a shared file in this release, but cannot modify it.
             for directory in directories:
-                shutil.chown(directory, cache_expiry.USER)
+                shutil.chown(directory, build_sandbox.USER)
         if install_source or self.inputs.local_requirements:
             if self.offline:
                 self.install_offline(install_source)

@@ -27,6 +27,9 @@ LOGROTATE_SIGNATURE = "# Celery looks at the file's inode before each line"
 RECORDS = "/var/lib/celery-platform"
 #: The copy of the controller's uv that builds use.
 UV_DIRECTORY = "/usr/local/lib/celery-platform-uv"
+#: The account that builds releases, and the directory of its caches. roles/common/tasks/prepare_build.yml creates the account.
+BUILD_USER = "celery-build"
+BUILD_CACHES = f"/var/cache/{BUILD_USER}"
 #: The drop-in that configures the service of a Debian package.
 SERVICE_DROP_IN = "celery-platform.conf"
 #: Every unit file that a role writes contains one of these. Released versions wrote them: add to the list, but change nothing.

@@ -13,9 +13,18 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from ..builds.cache_expiry import BUILD_CACHES
 from ..host import checks_layout
-from ..host.ownership import LOGROTATE_SIGNATURE, RECORDS, UNITS, contains, installed_record, is_managed, is_own_release, takeover_record
+from ..host.ownership import (
+    BUILD_CACHES,
+    LOGROTATE_SIGNATURE,
+    RECORDS,
+    UNITS,
+    contains,
+    installed_record,
+    is_managed,
+    is_own_release,
+    takeover_record,
+)
 from ..host.systemd_units import DRAINED
 from .python_pruning import installed_pythons
 from .release_history import HISTORY_FILE

@@ -48,6 +48,7 @@ celery_app_keep_releases: 3
 # The application's Python: Debian's `python3`, a version to install such as `"3.12"`, or the path of an interpreter on the hosts.
 celery_app_python: python3
 # Another source for the version in `celery_app_python`: either `mirror`, a URL, or `archive`, a file on the controller, with its `sha256`.
+# The role's README gives the archive's layout.
 celery_app_python_download: {}
 # Commands that run once for each release on every host, while its source is writable, such as `python manage.py collectstatic --noinput`.
 # For shell syntax, use `sh -c '...'`. Not available for containers.

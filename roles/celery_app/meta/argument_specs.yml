@@ -66,7 +66,7 @@ argument_specs:
       celery_app_python_download:
         description: >-
           Another source for the version in C(celery_app_python): either C(mirror), a URL, or C(archive), a file on the controller, with
-          its C(sha256).
+          its C(sha256). The role's README gives the archive's layout.
         type: dict
         default: {}
       celery_app_build_commands:
