@@ -94,7 +94,8 @@ def test_release_was_built_with_uv(node):
 
 
 def test_features_of_python_3_15_work_in_the_sandbox(node):
-    call = "app.send_task('accounts.tasks.use_new_features', [['سلام', '日本']]).get(120)"
+    words = ["سلام", "日本"]
+    call = f"app.send_task('accounts.tasks.use_new_features', [{words!a}]).get(120)"
 
     found = json.loads(node.celery_python(f"import json; print(json.dumps({call}))"))
 

@@ -49,7 +49,7 @@ class PythonSource:
         environment = self.environment(os.environ, version, architecture, work)
         environment |= {"UV_PYTHON_DOWNLOADS": "manual", "UV_SYSTEM_CERTS": "1"}
         request = f"cpython-{version}-linux-{architecture}-gnu"
-        command = [sys.executable, "-m", "uv", "python", "install", "--no-bin", f"--install-dir={work}/python", request]
+        command = [sys.executable, "-m", "uv", "--quiet", "python", "install", "--no-bin", f"--install-dir={work}/python", request]
         done = subprocess.run(command, env=environment, capture_output=True, text=True, stdin=subprocess.DEVNULL, check=False)  # noqa: S603
         if done.returncode:
             raise OSError(" ".join(without_logins(done.stderr).split())[-800:])
