@@ -68,8 +68,8 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.backups.data_identity import RECORD_SUFFIX
-from ..module_utils.builds.cache_expiry import build_caches, locked_build_caches
 from ..module_utils.host import safe_paths
+from ..module_utils.host.cache_expiry import build_caches, locked_build_caches
 from ..module_utils.host.deployment_record import MARKER
 from ..module_utils.host.ownership import UNITS, UV_DIRECTORY, is_own_unit_file, remove_if_empty, takeover_record
 from ..module_utils.host.systemd_units import Systemd, result_of

@@ -27,7 +27,7 @@ KEPT = 3600
 def select(parent: Path | None, build_id: str, packages: Sequence[str], settings: Mapping[str, object], interpreter: str) -> dict[str, str]:
     """Return the variables that give pip and uv a cache for these build settings alone, and remove the caches of earlier settings.
 
-    A build without any such setting uses the default cache, which only `cache_expiry` removes.
+    A build without any such setting uses the default cache, which only host/cache_expiry.py removes.
 
     Args:
         parent: The directory of the application's caches. Without one, a build with such settings uses no cache.

@@ -20,10 +20,10 @@ from typing import Any
 from packaging.requirements import InvalidRequirement, Requirement
 
 from ..host import safe_paths
+from ..host.cache_expiry import locked_build_caches
 from . import build_sandbox, host_configuration, project_install, python_probe
 from .build_errors import BuildError, Conflict, HostError, host_cause, index_failure, offered_versions
 from .build_packages import installed_packages
-from .cache_expiry import locked_build_caches
 from .kept_archive import REQUIREMENT_FILES
 from .lock_sources import split_by_hashes
 from .logins import Netrc, variables_of_git, without_repository_logins

@@ -10,7 +10,7 @@ from contextlib import suppress
 
 from ansible.module_utils.basic import AnsibleModule
 
-from ..builds.cache_expiry import remove_old_caches
+from ..host.cache_expiry import remove_old_caches
 from ..host.ownership import is_own_release
 from ..host.systemd_units import remove_files
 from .python_pruning import prune_pythons

@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from ..host import safe_paths
-from ..host.ownership import BUILD_CACHES, BUILD_USER
+from . import safe_paths
+from .ownership import BUILD_CACHES, BUILD_USER
 
 #: Seconds from the creation of a cache to its removal.
 LIFETIME = 30 * 86400
