@@ -35,7 +35,7 @@ def _defines_signature(function: Callable[..., Any]) -> bool:
     return hasattr(function, "__signature__") or isinstance(function, MethodType)
 
 
-def _without_annotations(function: Callable[..., Any]) -> Callable[..., Any]:
+def _without_annotations(function: Callable[..., Any]) -> Any:
     function = inspect.unwrap(function, stop=_defines_signature)
     if isinstance(function, MethodType):
         return MethodType(_without_annotations(function.__func__), function.__self__)
