@@ -79,7 +79,7 @@ def test_combined_and_outranked_files_are_named(tmp_path):
     assert "a.service, b.service were combined" in found.remarks[1]
 
 
-@pytest.mark.parametrize("overlay", ["scale: ${N:-2}", "scale: !reset null"])
+@pytest.mark.parametrize("overlay", ["scale: ${N}", "scale: !reset null"])
 @pytest.mark.parametrize(("base", "copies"), [("scale: 0", 1), ("deploy: {replicas: 3}", 3)])
 def test_unreadable_count_of_an_overlay_loses_no_worker(tmp_path, base, overlay, copies):
     files = {
@@ -188,3 +188,28 @@ def test_file_that_mentions_a_worker_but_gives_none_is_named(tmp_path, name, tex
 
     assert f"from {name} ({reason}" in remark
     assert "hunter2" not in remark
+
+
+@pytest.mark.parametrize("count", ["scale: 0", "scale: '0'", "scale: ${EXPORTS:-0}", "deploy: {replicas: 0}"])
+def test_service_without_instances_is_left_out_and_named(tmp_path, count):
+    exports = compose("-c 16", count, f"environment: [{SETTINGS}=shop.old]").replace("services:\n  worker", "  exports")
+
+    found = read(tmp_path, {"compose.yml": compose("-c 1") + exports})
+
+    assert [worker.options["--concurrency"] for worker in found.workers] == ["1"]
+    assert SETTINGS not in found.variables
+    assert found.remarks == ["Services: these are scaled to 0, so their commands were left out: exports in compose.yml."]
+
+
+def test_overlay_turns_off_a_worker(tmp_path):
+    exports = compose("-c 16").replace("services:\n  worker", "  exports")
+
+    found = read(tmp_path, {"compose.yml": compose("-c 8") + exports, "compose.prod.yml": "services:\n  exports: {scale: 0}"})
+
+    assert [worker.options["--concurrency"] for worker in found.workers] == ["8"]
+
+
+def test_file_whose_only_worker_is_off_is_not_called_unreadable(tmp_path):
+    found = read(tmp_path, {"compose.yml": compose("-c 8", "scale: 0")})
+
+    assert (found.workers, [remark.partition(":")[0] for remark in found.remarks]) == ([], ["Services"])

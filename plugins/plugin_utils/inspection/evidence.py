@@ -104,6 +104,9 @@ def read(files: Iterable[Path], source: Path, given: Sequence[Command] = (), ans
         with suppress(EditError):
             found.samples = env_file.read(source / name, strict=False) | found.samples
     services, reasons = _services(found, source, names)
+    stopped = [command for command in _launched(services, found.examples) if command.copies == 0]
+    services = {name: [one for one in own if one.copies != 0] for name, own in services.items()}
+    reasons = {name: reason for name, reason in reasons.items() if name not in {one.origin for one in stopped}}
     found.variables = _variables(services)
     launched = _launched(services, found.examples)
     given_workers, given_beat = [one for one in given if one.is_worker], [one for one in given if not one.is_worker]
@@ -113,6 +116,9 @@ def read(files: Iterable[Path], source: Path, given: Sequence[Command] = (), ans
     if not given_workers:
         found.question = _question(workers.rivals, "the workers", ())
         found.remarks = _remarks(reasons, launched, workers, is_answered=bool(answer))
+        if stopped:
+            places = listed({f"{one.service} in {one.origin}" for one in stopped})
+            found.remarks.append(f"Services: these are scaled to 0, so their commands were left out: {places}.")
     is_undecided = bool(given_workers and workers.rivals)
     if not is_undecided:
         # A file whose workers were rejected describes another environment, with its own variables and beat. An image serves all.
@@ -245,7 +251,7 @@ def _commands(file: str, service: Service, examples: dict[str, str]) -> Iterator
             # These variables are for a developer's machine.
             if rank(file) == DEVELOPMENT_RANK:
                 command.variables, command.withheld = {}, [*command.withheld, *command.variables]
-            if command.copies and (service.name or command.application):
+            if service.name or command.application:
                 yield command
 
 

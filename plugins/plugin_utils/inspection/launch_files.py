@@ -23,6 +23,8 @@ COMMAND_KEYS = ("entrypoint", "command", "args", "startCommand", "dockerCommand"
 HERE_DOCUMENT = re.compile(r"""(?ms)<<-? *["']?(\w+).*?^\t*\1$""")
 #: The shell's `[` is followed by a space.
 INI_SECTION = re.compile(r"(?m)^\s*\[\w")
+#: A number, or a Compose variable with a number as its default.
+COUNT = re.compile(r"(\d+)|\$\{\w+:?-(\d+)\}")
 TEMPLATE_EXPRESSION = re.compile(r"\{\{.*?\}\}")
 
 
@@ -54,6 +56,8 @@ class Service:
     has_image: bool = True
     #: The Compose profiles that start it. Without any, it always starts.
     profiles: list[str] = field(default_factory=list)
+    #: Whether the file has a key for the number of copies, even if the value is unknown.
+    is_scaled: bool = False
 
 
 def reader_of(file_name: str) -> Callable[[str], Iterator[Service]] | None:
@@ -74,12 +78,16 @@ def overlaid(base: Sequence[Service], overlay: Sequence[Service]) -> list[Servic
     merged = {service.name: service for service in base}
     for service in overlay:
         below = merged.get(service.name, service)
+        copies = below.copies if service.copies is None else service.copies
+        # The overlay may start a service that the base file turns off.
+        if below.copies == 0 and service.is_scaled:
+            copies = service.copies
         merged[service.name] = replace(
             below,
             commands=service.commands if any(service.commands) else below.commands,
             variables=below.variables | service.variables,
             profiles=service.profiles or below.profiles,
-            copies=below.copies if service.copies is None else service.copies,
+            copies=copies,
         )
     return list(merged.values())
 
@@ -111,7 +119,8 @@ def _command(value: object) -> str:
 
 
 def _copies(value: object) -> int | None:
-    return int(str(value)) if str(value).isdecimal() else None
+    found = COUNT.fullmatch(str(value))
+    return int(found[1] or found[2]) if found else None
 
 
 def _procfile(text: str) -> Iterator[Service]:
@@ -231,10 +240,14 @@ def _service(name: str, service: Mapping[str, Any], replicas: object) -> Service
         words = [f"{item.get('name')}={item.get('value', '')}" if isinstance(item, Mapping) else str(item) for item in variables]
     build = service.get("build") or ""
     context = build.get("context", "") if isinstance(build, Mapping) else build
-    copies = service.get("scale") or _mapping(service.get("deploy")).get("replicas", replicas)
+    deploy = _mapping(service.get("deploy"))
+    copies = service.get("scale")
+    if copies is None:
+        copies = deploy.get("replicas", replicas)
+    is_scaled = "scale" in service or "replicas" in deploy
     has_image = not {"image", "build", "extends"}.isdisjoint(service)
     profiles = list(map(str, service["profiles"])) if isinstance(service.get("profiles"), list) else []
-    return Service(name, [command], _assignments(words), str(context), _copies(copies), has_image, profiles)
+    return Service(name, [command], _assignments(words), str(context), _copies(copies), has_image, profiles, is_scaled)
 
 
 def _script(text: str) -> Iterator[Service]:
