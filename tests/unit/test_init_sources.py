@@ -395,3 +395,51 @@ def test_python_and_image_of_another_project_are_ignored(tmp_path):
     found, _ = installation._copy(tmp_path / "shop", "shop", tmp_path / "work", Answers())
 
     assert (found.evidence.python, found.evidence.image_file) == (("3.14", "packaging/Dockerfile"), "packaging/Dockerfile")
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        "k7$$vq2",
+        '"k7\\$vq2"',
+        "k7\\$vq2",
+        "k7\\&vq2",
+        "'k7\\\\vq2'",
+        '"k7\\tvq2"',
+        "$(cat vq2)",
+        '"`cat vq2`"',
+        "$'vq2'",
+        "${A:0:2}vq2",
+        "$${A}vq2",
+        "$A/vq2",
+        "~/vq2",
+        "${EMPTY:-vq2}",
+    ],
+)
+def test_value_that_programs_read_differently_is_reported_without_its_text(tmp_path, value):
+    write(tmp_path, {".env": f"A=1\nEMPTY=\nPASSWORD={value}\n"})
+    remarks = []
+
+    env_file.read(tmp_path / ".env", warn=remarks.append)
+
+    assert [remark.split()[0] for remark in remarks] == ["PASSWORD"]
+    assert "vq2" not in remarks[0]
+
+
+@pytest.mark.parametrize(
+    "value",
+    ["'k7$$v\\$q$(2)`a`'", '"one\\ntwo \\"3\\""', "^\\d+$", "${A}-${B:-2}", '"x" # costs $$ \\$', "x # $(date)", '["a"]', "$2b$12$a"],
+)
+def test_unambiguous_value_gets_no_remark(tmp_path, value):
+    write(tmp_path, {".env": f"A=1\nVALUE={value}\n"})
+    remarks = []
+
+    env_file.read(tmp_path / ".env", warn=remarks.append)
+
+    assert remarks == []
+
+
+def test_default_replaces_an_empty_variable(tmp_path):
+    write(tmp_path, {".env": "EMPTY=\nA=${EMPTY:-eu}\nB=${EMPTY}\n"})
+
+    assert env_file.read(tmp_path / ".env") == {"EMPTY": "", "A": "eu", "B": ""}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import codecs
 import io
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from ...module_utils.host.private_environment import SECRET
@@ -40,6 +40,11 @@ SKIPPED_NAME = re.compile(r"[\w.:-]{1,40}")
 REQUIRED_REFERENCE = re.compile(r"\$\{([A-Za-z_]\w*)(:?)\?[^{}]*\}")
 #: Their other expressions, which python-dotenv would leave as text: `${NAME:+value}`, `${NAME:=value}` and nested references.
 OTHER_REFERENCE = re.compile(r"\$\{[A-Za-z_]\w*:(?:[+=?][^{}]*\}|[-+=?][^{}]*\$\{)")
+#: Outside single quotes, Compose or a shell acts on these, but python-dotenv keeps them: `$$`, `\$`, a command, and any other `${`.
+FOREIGN_EXPRESSION = re.compile(r"\$[$({]|\\\$|`[^`]*`")
+#: For each kind of quotes, the further text that they read differently: escapes, `$'...'` and the home directory.
+FOREIGN_TEXT = {"": re.compile(r"\\(\W|$)|^\$['\"]|^~/"), '"': re.compile(r"\\['`abftv]"), "'": re.compile(r"\\\\")}
+QUOTED = re.compile(r"""(?s)(["'])((?:\\.|(?!\1)[^\\])*)\1""")
 
 
 def is_secret(name: str, value: str) -> bool:
@@ -58,10 +63,29 @@ def storage_of(name: str, value: str) -> Storage:
     return Storage.SECRET
 
 
+def _is_ambiguous(source: str, value: str, literals: Iterable[str]) -> bool:
+    """Return whether Compose or a shell would read a value differently from python-dotenv.
+
+    `source` is the rest of the line after `=`, and `literals` are the parts of the value around its references.
+    """
+    quote, text = "", value
+    if quoted := QUOTED.match(source):
+        quote, text = quoted.groups()
+    # An escaped backslash is no part of the next escape.
+    if quote == '"':
+        text = text.replace("\\\\", "")
+    if FOREIGN_TEXT[quote].search(text):
+        return True
+    if quote == "'":
+        return False
+    has_escaped_reference = "$${" in value or "\\${" in value
+    return has_escaped_reference or any(map(FOREIGN_EXPRESSION.search, literals))
+
+
 def read(path: Path, *, strict: bool = True, warn: Callable[[str], None] = lambda _: None) -> dict[str, str]:
     """Return a file's variables. `${NAME}` refers to an earlier line, never to this machine's environment.
 
-    `warn` gets a sentence for each variable in which a `$NAME` stays literal, and for each name that is skipped.
+    `warn` gets a sentence for each value that its author may have meant differently, and for each name that is skipped.
 
     Raises:
         EditError: if the file is unreadable, or, if `strict`, it is empty or a line is invalid. The message contains no value.
@@ -69,7 +93,7 @@ def read(path: Path, *, strict: bool = True, warn: Callable[[str], None] = lambd
     try:
         # Users of the collection run init before they install the controller's packages.
         from dotenv.parser import parse_stream
-        from dotenv.variables import Variable, parse_variables
+        from dotenv.variables import Literal, Variable, parse_variables
     except ImportError:
         raise EditError(f"Reading {path} requires python-dotenv. Run: pip install python-dotenv") from None
     try:
@@ -88,7 +112,8 @@ def read(path: Path, *, strict: bool = True, warn: Callable[[str], None] = lambd
         # secret, and the warning would print the rest.
         has_value = bool((value or "").strip("="))
         is_name = not name or NAME.fullmatch(name) or (has_value and SKIPPED_NAME.fullmatch(name))
-        expandable = "" if line.partition("=")[2].lstrip().startswith("'") else value or ""
+        source = line.partition("=")[2].lstrip()
+        expandable = "" if source.startswith("'") else value or ""
         plain = REQUIRED_REFERENCE.sub(r"${\1}", expandable)
         atoms = list(parse_variables(plain))
         problem = ""
@@ -102,9 +127,18 @@ def read(path: Path, *, strict: bool = True, warn: Callable[[str], None] = lambd
             problem = f"sets {name} from a variable that must not be empty. Give that variable a value"
         # A name without a value leaves the variable unset.
         elif name and value is not None:
-            if any(word in known or word.isupper() for word in re.findall(r"\$([A-Za-z_]\w+)", plain)):
+            if any(word in known or word.isupper() for word in re.findall(r"\$([A-Za-z_]\w*)", plain)):
                 warn(f"{name} contains a $NAME, which stays literal. To expand it as Compose and shells do, write ${{NAME}}.")
-            known[name] = "".join(atom.resolve(known) for atom in atoms) if plain else value
+            elif _is_ambiguous(source, value, (atom.value for atom in atoms if isinstance(atom, Literal))):
+                warn(
+                    f"{name} has an escape or an expression that Compose or a shell reads differently. It was read as python-dotenv does, "
+                    "which keeps most of them literal. If the file is not for python-dotenv, set the final value with `celery-stack "
+                    f"variables set {name}`."
+                )
+            if any(isinstance(atom, Variable) and atom.default and known.get(atom.name) == "" for atom in atoms):
+                warn(f"{name} got the default for an empty variable, as in Compose and shells. python-dotenv would not use that default.")
+            filled = {atom.name: known[atom.name] for atom in atoms if isinstance(atom, Variable) and known.get(atom.name)}
+            known[name] = "".join(atom.resolve(filled) for atom in atoms) if plain else value
         if problem and strict:
             raise EditError(f"{place} {problem}.")
         if name and is_name and not NAME.fullmatch(name):
