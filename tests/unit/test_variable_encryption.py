@@ -82,3 +82,38 @@ def test_new_vault_gets_the_key_of_the_other_encrypted_file(tmp_path):
 
     assert store(tmp_path, [WRONG, RIGHT]) == (True, True)
     assert "hunter2" in decrypted((tmp_path / "vault.yml").read_text())
+
+
+def two_identities():
+    """Return inventory files of which each has its own password."""
+    other = VaultLib().encrypt("y: old\n", WRONG[1], WRONG[0]).decode()
+    return {"a": other, "b": ciphertext("z: old\n"), "main.yml": ""}
+
+
+@pytest.mark.parametrize("files", [{"main.yml": ""}, two_identities(), two_identities() | {"b": f"z: {INLINE}"}])
+def test_new_vault_needs_a_choice_among_several_passwords(tmp_path, monkeypatch, files):
+    write(tmp_path, files)
+
+    with pytest.raises(variable_files.EditError, match=r"ANSIBLE_VAULT_ENCRYPT_IDENTITY.*live, other"):
+        store(tmp_path, [WRONG, RIGHT])
+    assert {file.name: file.read_text() for file in tmp_path.iterdir()} == files
+
+    monkeypatch.setenv("ANSIBLE_VAULT_ENCRYPT_IDENTITY", "live")
+    assert store(tmp_path, [WRONG, RIGHT]) == (True, True)
+    assert HEADER in (tmp_path / "vault.yml").read_text()
+
+
+def test_new_vault_takes_no_other_identity_than_the_configured_one(tmp_path, monkeypatch):
+    write(tmp_path, {"main.yml": ""})
+    monkeypatch.setenv("ANSIBLE_VAULT_ENCRYPT_IDENTITY", "live")
+
+    with pytest.raises(variable_files.EditError, match="vault ID live"):
+        store(tmp_path, [WRONG])
+
+
+def test_two_passwords_without_labels_are_refused_but_a_repeated_password_is_not(tmp_path):
+    write(tmp_path, {"main.yml": ""})
+
+    with pytest.raises(variable_files.EditError, match="--vault-id"):
+        store(tmp_path, [("default", RIGHT[1]), ("default", WRONG[1])])
+    assert store(tmp_path, [RIGHT, ("default", VaultSecret(b"right"))]) == (True, True)

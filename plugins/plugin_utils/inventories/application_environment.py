@@ -168,20 +168,30 @@ class ApplicationEnvironment:
             )
         if self.vault.key:
             return None
-        locked = []
+        locked, inline = [], []
         # Ansible decrypts an inline value only when it is used, so a mistyped password has not been noticed yet.
         for file, ciphertext in self._ciphertexts():
             try:
-                return vault_keys.decrypt(ciphertext.encode(), self._secrets)[1]
+                inline.append(vault_keys.decrypt(ciphertext.encode(), self._secrets)[1])
             except AnsibleError:
                 locked.append(file.path)
-        key = next((file.key for file in self.files.values() if file.key), None)
+                continue
+            if file is self.vault:
+                return inline[0]
+        used = [*inline, *(file.key for file in self.files.values() if file.key)]
         locked += [path for path in self._unreadable if _is_encrypted_file(path)]
-        if locked and (not key or locked[0] == self.vault.path):
+        if locked and not inline and (not used or locked[0] == self.vault.path):
             raise _locked(locked[0])
-        if is_new:
-            self.vault.key = key or vault_keys.default_key(self._secrets)
-        return None if is_new else key
+        if not used and not is_new:
+            return None
+        try:
+            key = vault_keys.key_among(used, self._secrets) if used else vault_keys.default_key(self._secrets)
+        except vault_keys.UndecidedKeyError as error:
+            raise EditError(f"Cannot choose the password for the new secret in {shown(self.vault.path)}. {error}") from None
+        if is_new and not inline:
+            self.vault.key = key
+            return None
+        return key
 
     def _ciphertexts(self) -> Iterator[tuple[VariableFile, Encrypted]]:
         """Yield the inventory's inline values, those of the vault first."""
