@@ -44,7 +44,7 @@ from ...module_utils.sources.selection import ALWAYS_EXCLUDED, chosen_files, is_
 from ...module_utils.sources.version import version_file
 from ..application.sources import FRAGMENT, application_source, requirements_in
 from ..project_files import project_path
-from . import entry_points, manifests, native, trial_build, upgrades
+from . import entry_points, manifests, native, omissions, trial_build, upgrades
 from .database import Database
 from .evidence import Evidence
 from .evidence import read as read_evidence
@@ -60,10 +60,6 @@ OTHER_PYTHONS = ("3.12", "3.14", "3.15")
 DECLARATIONS = ("pyproject.toml", "setup.py")
 SANDBOX_WRITABLE = ("/dev", "/proc/self", "/tmp", "/var/tmp", "/var/lib/celery", "/var/log/celery")  # noqa: S108
 STATE_DIRECTORY = re.compile(r"/var/lib/celery/[\w-]+")
-BUILD_SETTINGS = (
-    "If a package is compiled and lacks a library or a program, install Debian's package for that on this machine, and list it in "
-    "celery_app_build_packages. Otherwise check the pins, the Python version (--python) and celery_app_build_environment."
-)
 SSH_USER = re.compile(r"(git\+)?ssh://[\w.-]+@")
 
 
@@ -114,6 +110,8 @@ class Installation:
     #: The paths in the source that any attempt to load it has written to.
     written: list[str] = field(default_factory=list)
     undecided: list[str] = field(default_factory=list)
+    #: Remarks on the declared dependencies that are not installed.
+    omitted: list[str] = field(default_factory=list)
     answers: Answers = field(default_factory=Answers)
     evidence: Evidence = field(default_factory=Evidence)
     #: Candidates in other projects of the repository, which are not installed.
@@ -306,10 +304,7 @@ class Installation:
         try:
             release = trial_build.build(self, lines, locked=locked)
         except BuildError as error:
-            parts = ["The dependencies cannot be installed on this machine:", first_error(str(error)), BUILD_SETTINGS]
-            if needed := native.debian_packages(self.packages).get("celery_app_build_packages"):
-                parts.append(f"The pins are known to need these Debian packages for their build: {' '.join(needed)}")
-            self.failure = Obstacle("\n".join(parts))
+            self.failure = Obstacle(trial_build.failure_text(error, self.packages))
             return
         self.build_error = first_error(release.source_error)
         self.undecided += [f"Build: {warning}" for warning in release.warnings]
@@ -479,6 +474,7 @@ def _declared(found: Installation, manifest: manifests.Manifest) -> list[Line]:
         selection = (parts["extras"], parts["groups"], found.undecided.append, manifest.member)
         lines = required(manifest.directory / own, manifest.directory, *selection, found.answers.build_variables)
     found.lock_settings = {f"celery_app_lock_{name}": value for name, value in {**parts, "member": manifest.member}.items() if value}
+    found.omitted = [*omissions.parts(manifest, parts), *omissions.requirements_files(manifest, found.source_files, lines)]
     if own not in lock_file.TOOLS:
         module = manifest.directory / found.candidates[0].file.parent.relative_to(found.directory)
         manifests.check_sources(manifest, module, {line.name for line in lines if line.requirement and not line.requirement.url})

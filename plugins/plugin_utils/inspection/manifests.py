@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -22,6 +22,7 @@ SUPPORTED = (
     *(f"requirements{separator}{name}.txt" for name in ("production", "prod") for separator in "/-_."),
     *("requirements.txt", "requirements/base.txt", "Pipfile.lock"),
 )
+REQUIREMENTS_FILE = re.compile(r"requirements.*\.txt$")
 #: The requirements.txt that init itself writes.
 CONTROLLER_PACKAGES = re.compile(rb"(?s)ansible-core>=.*podman-compose")
 #: Without these, `uv pip compile` drops a file's private index, and its packages would be sought on the public index.
@@ -52,20 +53,58 @@ class Manifest:
         return str(pyproject(self.project)["project"]["name"]) if self.project != self.directory else ""
 
     def settings(self) -> dict[str, list[str]]:
-        """Return the lock file's `extras` and `groups` that are meant for production, or that add Celery."""
+        """Return the lock file's `extras` and `groups` that uv installs by default, that are named for production, or that add Celery."""
         if self.file not in lock_file.TOOLS:
             return {"extras": [], "groups": []}
+        tables, parts, defaults = pyproject(self.project), self._parts(), self._default_groups()
+        needs = list(tables.get("project", {}).get("dependencies", ()))
+        for name, options in tables.get("tool", {}).get("poetry", {}).get("dependencies", {}).items():
+            # Poetry lists the packages of its extras here too.
+            if not (isinstance(options, dict) and options.get("optional")):
+                needs.append(name)
+        needs += [need for name in defaults for need in parts["groups"][name]]
+        lacks_celery = not _has_celery(needs)
+
+        def is_needed(kind: str, name: str) -> bool:
+            if kind == "groups" and name in defaults:
+                return True
+            return bool(PRODUCTION.search(name)) or (lacks_celery and _has_celery(parts[kind][name]))
+
+        return {kind: [name for name in table if is_needed(kind, name)] for kind, table in parts.items()}
+
+    def unselected(self, selected: Mapping[str, Sequence[str]]) -> dict[str, list[str]]:
+        """Return the lock file's `extras` and `groups` that are not `selected`, except those for development."""
+        if self.file not in lock_file.TOOLS:
+            return {}
+        found = {}
+        for kind, table in self._parts().items():
+            taken = set(map(project_name, selected[kind] or ()))
+            found[kind] = [name for name in table if project_name(name) not in taken]
+        return found
+
+    def _parts(self) -> dict[str, dict[str, Iterable[object]]]:
+        """Return the requirements of each of the `extras` and `groups` that is not named for development."""
         tables = pyproject(self.project)
         project, poetry = tables.get("project", {}), tables.get("tool", {}).get("poetry", {})
         extras = project.get("optional-dependencies", {}) | poetry.get("extras", {})
         groups = tables.get("dependency-groups", {}) | {name: one.get("dependencies", {}) for name, one in poetry.get("group", {}).items()}
-
-        def is_needed(name: str, needs: Sequence[object]) -> bool:
-            has_celery = any(re.match(r"(?i)celery(?![\w-])", str(need)) for need in needs)
-            return not DEVELOPMENT.search(name) and (has_celery or bool(PRODUCTION.search(name)))
-
         kinds = {"extras": extras, "groups": groups}
-        return {kind: [name for name, needs in table.items() if is_needed(name, needs)] for kind, table in kinds.items()}
+        return {kind: {name: needs for name, needs in table.items() if not DEVELOPMENT.search(name)} for kind, table in kinds.items()}
+
+    def _default_groups(self) -> list[str]:
+        """Return the groups that `uv sync` installs, without those for development."""
+        if self.file != "uv.lock":
+            return []
+        groups = list(self._parts()["groups"])
+        declared = pyproject(self.project).get("tool", {}).get("uv", {}).get("default-groups", ())
+        if declared == "all":
+            return groups
+        names = {project_name(str(name)) for name in declared}
+        return [name for name in groups if project_name(name) in names]
+
+
+def _has_celery(needs: Iterable[object]) -> bool:
+    return any(re.match(r"(?i)celery(?![\w-])", str(need)) for need in needs)
 
 
 def governing(
@@ -109,7 +148,7 @@ def is_in_other_project(file: Path, module: Path, source: Path) -> bool:
 
 def _lists_celery(name: str, source: Path) -> bool:
     """Return whether a file has requirements for production that include Celery or an extension of it."""
-    if not re.search(r"requirements.*\.txt$", name) or DEVELOPMENT.search(name):
+    if not REQUIREMENTS_FILE.search(name) or DEVELOPMENT.search(name):
         return False
     try:
         return any("celery" in line.name for line in read(source / name, source) if line.requirement and not line.is_constraint)

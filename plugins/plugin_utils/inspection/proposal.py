@@ -60,7 +60,7 @@ def propose(installation: Installation, *, has_cache: bool = True) -> tuple[Prop
     else:
         _missing_tasks(proposal, installation, loaded)
         _build_commands(proposal, installation, loaded)
-    proposal.unchecked += installation.evidence.remarks
+    proposal.unchecked += [*installation.omitted, *installation.evidence.remarks]
     if installation.ignored_settings:
         proposal.unchecked.append(f"Files: {installation.ignored_settings}")
     if installation.answers.network:

@@ -6,7 +6,7 @@ import os
 import re
 import shutil
 import subprocess
-from contextlib import suppress
+from collections.abc import Collection
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -27,6 +27,8 @@ RUNTIME = paths.ROOT / "runtime"
 SYSTEM_PATH = os.pathsep.join((os.defpath, "/usr/local/bin", "/opt/homebrew/bin"))
 #: The most lines of an installer's output that are shown.
 ERROR_LINES = 12
+#: uv's words for a package whose own build has started and failed.
+FAILED_BUILD = re.compile(r"(?i)build backend|Call to `\S+` failed")
 
 
 def first_error(output: str) -> str:
@@ -37,6 +39,20 @@ def first_error(output: str) -> str:
     pattern = r"(?i)^\S*(error|exception)\b|\berror:|not found|no such file|cannot find|could not"
     messages = [line for line in lines[3:] if re.search(pattern, line) and not line.startswith(("raise ", "File "))]
     return "\n".join([*lines[:3], *dict.fromkeys(messages or lines[-3:])][:ERROR_LINES])
+
+
+def failure_text(error: BuildError, packages: Collection[str]) -> str:
+    """Return the errors of a failed installation of these packages. Only a failed build gets advice about Debian's packages."""
+    lines = ["The dependencies cannot be installed on this machine:", first_error(str(error)), *getattr(error, "__notes__", ())]
+    if FAILED_BUILD.search(str(error)):
+        lines.append(
+            "If the package is compiled and lacks a library or a program, install Debian's package for that on this machine, and list it "
+            "in celery_app_build_packages."
+        )
+        if needed := native.debian_packages(packages).get("celery_app_build_packages"):
+            lines.append(f"The pins are known to need these Debian packages for their build: {' '.join(needed)}")
+    lines.append("The installation depends on the pins, access to their sources, --python and celery_app_build_environment.")
+    return "\n".join(lines)
 
 
 class TrialRelease(Release):
@@ -93,7 +109,7 @@ def build(installation: Installation, lines: list[Line], *, locked: bool) -> Tri
     """Build an application's release. `locked` is whether the requirements list every dependency. As on a host, pip follows if uv fails.
 
     Raises:
-        BuildError: uv's error, if both fail.
+        BuildError: uv's error, if both fail. Its note has pip's error.
         BadRequirements: if uv is missing, or pip would use another index.
     """
     path, source, variables = installation.venv.parent, installation.directory, installation.answers.build_variables
@@ -123,10 +139,12 @@ def build(installation: Installation, lines: list[Line], *, locked: bool) -> Tri
     try:
         installation.announce("Installing the dependencies")
         return attempt(uv)
-    except BuildError:
+    except BuildError as error:
         installation.announce("Installing them with pip, because uv failed")
-        with suppress(BuildError):
+        try:
             return attempt("")
+        except BuildError as second:
+            error.add_note(f"pip failed too:\n{first_error(str(second))}")
         raise
 
 
