@@ -99,7 +99,9 @@ def _read_value(file: IO[bytes]) -> str:
 
 @_command("import")
 @click.argument("path", type=click.Path(allow_dash=True))
-@click.option("--with-servers", is_flag=True, help="In a lab, also import the addresses of databases, which a deploy then migrates.")
+@click.option(
+    "--with-servers", is_flag=True, help="In a lab, also import the addresses of servers, which tasks and deploy commands then use."
+)
 def _import(opened: Variables, path: str, with_servers: bool) -> Changes:
     """Import a .env file, or standard input for `-`. Values go to the vault, unless they are plainly harmless."""
     from ..plugins.plugin_utils.inventories.application_environment import Storage

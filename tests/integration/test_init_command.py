@@ -397,3 +397,18 @@ def test_standalone_python_comes_from_the_inventorys_archive(tmp_path, monkeypat
     assert "uv cannot provide one" not in report(hashlib.sha256(archive.read_bytes()).hexdigest())
     assert "Hash mismatch" in report("f" * 64)
     assert not list(tmp_path.glob("managed/cpython*"))
+
+
+@has_debians_python
+def test_repeated_import_never_gives_a_lab_the_real_database(tmp_path):
+    url = "f\"postgresql+pg8000://lab:{os.environ['PHRASE']}@{os.environ['PRIMARY']}/lab\""
+    source = f"import os, sqlalchemy\nengine = sqlalchemy.create_engine({url})\n{APPLICATION}"
+    files = {"requirements.txt": "celery==5.7.0\nSQLAlchemy==2.0.44\npg8000==1.31.2\n", ".env": "PRIMARY=live.invalid\nPHRASE=hunter2\n"}
+    write(tmp_path, files | {"shop.py": source})
+
+    for _ in range(2):
+        _, output = init(tmp_path, *LAB, "--env-file=.env")
+
+        assert ("Ready to deploy" in output, "may name: PHRASE, PRIMARY" in " ".join(output.split())) == (True, True), output
+        written = str(contents(tmp_path / "celery-stack"))
+        assert ("PRIMARY: 127.0.0.1" in written, "live.invalid" in written, "hunter2" in written) == (True, False, False)

@@ -175,7 +175,7 @@ def test_factory_in_a_src_directory_with_a_schedule(tmp_path):
     found = inspect(tmp_path, {"src/shop/__init__.py": factory, "alembic.ini": ""})
 
     assert (found.settings["celery_app_application"], found.settings["celery_app_python_path"]) == ("shop:make", ["src"])
-    assert "`alembic heads` failed" in str(found.unchecked)
+    assert "`alembic heads` failed, because it exited with status 1: alembic is not installed" in str(found.unchecked)
     assert "1 in beat_schedule" in str(found.summary)
 
 
@@ -457,7 +457,10 @@ def test_lab_replaces_a_skipped_database_variable_if_it_has_an_effect(tmp_path, 
 
     found = inspect(tmp_path, files, ["psycopg2"], is_lab=True, stand_ins=importing.stand_ins({"DB_HOST": "db"}))
 
-    assert ("fix the database's address" in str(found.obstacles), "DB_HOST" not in found.variables()) == (is_fixed, is_fixed)
+    assert ("found no variable that changes this address" in str(found.obstacles), "DB_HOST" not in found.variables()) == (
+        is_fixed,
+        is_fixed,
+    )
 
 
 def test_given_settings_module_is_not_proposed_as_a_guess(tmp_path):
@@ -754,3 +757,159 @@ def test_failure_names_the_variables_that_only_the_launch_files_set(tmp_path):
     (obstacle,) = inspect(tmp_path, files | {"start.sh": script}).obstacles
 
     assert "that your launch files set: JOBS_ENABLED\n" in obstacle.text
+
+
+def lab(work, files, env_file, packages=("psycopg2",), **options):
+    """Inspect an application for a lab, with the variables of a .env file."""
+    taken = {name: value for name, value in env_file.items() if not importing.names_server(name, value)}
+    stand_ins = importing.stand_ins({name: value for name, value in env_file.items() if name not in taken})
+    return inspect(work, files, packages, is_lab=True, variables=taken, imported=(*taken,), stand_ins=stand_ins, **options)
+
+
+def environment(found):
+    """Return a proposal's variables, with PASSWORD for the lab's password."""
+    variables = found.settings.get("celery_app_environment", {}) | found.settings.get("celery_app_secret_environment", {})
+    return {name: value.replace(found.settings.get("lab_postgresql_password", "\0"), "PASSWORD") for name, value in variables.items()}
+
+
+def django_database(**parts):
+    entries = ", ".join(f"'{key}': {value}" for key, value in parts.items())
+    settings = f"DATABASES = {{'default': {{'ENGINE': 'django.db.backends.postgresql', {entries}}}}}"
+    return django_project("INSTALLED_APPS = ['django.contrib.contenttypes']", settings)
+
+
+@pytest.mark.parametrize(
+    ("name", "host"), [("DBMS_HOST", "db.invalid"), ("PRIMARY", "db.invalid"), *slow_cases(("DBMS_HOST", "localhost"))]
+)
+def test_lab_replaces_a_database_whose_variables_have_unfamiliar_names(tmp_path, name, host):
+    names = {"HOST": name, "PORT": "DOOR", "NAME": "SCHEMA", "USER": "ACCOUNT", "PASSWORD": "PHRASE"}
+    files = django_database(**{key: f"os.environ['{variable}']" for key, variable in names.items()})
+    given = {name: host, "DOOR": "6432", "SCHEMA": "shop", "ACCOUNT": "shop", "PHRASE": "hunter2", "TITLE": "shop"}
+
+    found = lab(tmp_path, files, given)
+
+    assert environment(found) == {
+        "DJANGO_SETTINGS_MODULE": "shop.settings.production",
+        name: "127.0.0.1",
+        "DOOR": "5432",
+        "SCHEMA": "lab",
+        "ACCOUNT": "lab",
+        "PHRASE": "PASSWORD",
+    }
+    assert (found.obstacles, found.settings["celery_app_deploy_commands"]) == ([], ["python -m django migrate --noinput"])
+
+
+@pytest.mark.parametrize("host", ["db", "localhost"])
+def test_address_from_a_given_variable_is_not_called_fixed(tmp_path, host):
+    found = inspect(tmp_path, django_database(HOST="os.environ['PRIMARY']"), ["psycopg2"], variables={"PRIMARY": host})
+
+    assert (found.obstacles, "celery_app_deploy_commands" in found.settings) == ([], True)
+
+
+def test_lab_does_not_migrate_a_database_in_its_inventory(tmp_path):
+    found = inspect(tmp_path, django_database(HOST="os.environ['PRIMARY']"), ["psycopg2"], is_lab=True, variables={"PRIMARY": "db.invalid"})
+
+    assert (found.obstacles, "celery_app_deploy_commands" in found.settings) == ([], False)
+    assert "That address is in PRIMARY" in str(found.unchecked)
+
+
+def test_lab_does_not_migrate_a_fixed_database_beside_an_unused_variable(tmp_path):
+    found = lab(tmp_path, django_database(HOST="'db.invalid'", OPTIONS="{'url': os.getenv('DATABASE_URL')}"), {})
+
+    assert ["database at db.invalid" in text for text, _ in found.obstacles] == [True]
+    assert "celery_app_deploy_commands" not in found.settings
+
+
+def install_alembic(work, script):
+    write(work, {"release/venv/bin/alembic": f"#!{work}/release/venv/bin/python\nimport sys\n{script}\n"})
+    (work / "release/venv/bin/alembic").chmod(0o755)
+
+
+@pytest.mark.parametrize(
+    ("connect", "problem"),
+    [
+        ("shop.engine.begin().__enter__()", ""),
+        ("sqlalchemy.create_engine('postgresql+psycopg2://db.invalid/shop').connect()", "does not supply its database at db.invalid"),
+        ("other = sqlalchemy.create_engine('postgresql+psycopg2://db.invalid/shop'); shop.engine.connect()", "database at db.invalid"),
+        ("raise KeyError('SCHEMA')", "`alembic current` failed, because it exited with status 1: KeyError: 'SCHEMA'"),
+    ],
+)
+def test_lab_runs_alembic_only_on_its_own_database(tmp_path, connect, problem):
+    install_alembic(tmp_path, f"import sqlalchemy, shop\nif sys.argv[1] == 'heads': print('a1 (head)')\nelse: {connect}")
+    url = "f\"postgresql+psycopg2://lab:{os.environ['DBMS_PASSWORD']}@{os.environ['DBMS_HOST']}/lab\""
+    files = application("import sqlalchemy", f"engine = sqlalchemy.create_engine({url})") | {"alembic.ini": ""}
+
+    found = lab(tmp_path, files, {"DBMS_HOST": "live.invalid", "DBMS_PASSWORD": "hunter2"})
+
+    assert environment(found) == {"DBMS_HOST": "127.0.0.1", "DBMS_PASSWORD": "PASSWORD"}
+    assert found.settings.get("celery_app_deploy_commands") == (None if problem else ["alembic upgrade head"])
+    assert problem in " ".join([*found.unchecked, *(text for text, _ in found.obstacles)])
+
+
+def test_error_of_alembic_is_shown_without_secrets(tmp_path):
+    install_alembic(tmp_path, "raise ValueError('no converter for hunter2\\n  Field required [input_value=hunt...r2]\\nSee the manual')")
+
+    found = inspect(tmp_path, application() | {"alembic.ini": ""}, variables={"API_KEY": "hunter2"})
+
+    assert "ValueError: no converter for **** Field required" in str(found.unchecked)
+    assert "hunt" not in str(found.unchecked)
+
+
+ONE_FORM = application(
+    "url, host, port, user = (os.getenv(name) for name in ('DATABASE_URL', 'POSTGRES_HOST', 'POSTGRES_PORT', 'POSTGRES_USER'))",
+    "if url and (host or user): raise ValueError('two databases')",
+    "if not url and not host: raise ValueError('set DATABASE_URL or POSTGRES_HOST')",
+)
+
+
+@pytest.mark.parametrize(
+    ("given", "expected"),
+    [
+        ({"POSTGRES_HOST": "db"}, {"POSTGRES_HOST", "POSTGRES_USER"}),
+        ({"DATABASE_URL": "postgresql://db/shop"}, {"DATABASE_URL"}),
+        ({}, {"DATABASE_URL"}),
+    ],
+)
+def test_lab_gets_one_form_of_the_databases_address(tmp_path, given, expected):
+    found = lab(tmp_path, ONE_FORM, given)
+
+    assert (found.obstacles, found.variables()) == ([], expected)
+
+
+def test_second_form_of_the_address_does_not_hide_the_real_error(tmp_path):
+    files = {"shop.py": ONE_FORM["shop.py"] + "raise RuntimeError('no licence')"}
+
+    (obstacle,) = inspect(tmp_path, files, ["psycopg2"], variables={"POSTGRES_HOST": "db"}).obstacles
+
+    assert "no licence" in obstacle.text
+
+
+@pytest.mark.parametrize("read", ["os.getenv('DATABASE_URL')", "os.environ['DATABASE_URL']"])
+def test_lab_supplies_the_url_that_a_start_script_derives(tmp_path, read):
+    assert "DATABASE_URL" in lab(tmp_path, application(read), {"POSTGRES_HOST": "db"}).variables()
+
+
+def test_lab_gets_placeholders_for_other_servers(tmp_path):
+    workers = ["SEARCH_HOST=es.invalid REGION=eu celery -A shop worker"]
+
+    found = lab(tmp_path / "lab", application(), {"BILLING": "https://billing.invalid"}, (), workers=workers)
+    real = inspect(tmp_path / "real", application(), workers=workers, stand_ins={"BILLING": "https://placeholder.invalid"})
+
+    assert environment(found) == {"BILLING": "https://placeholder.invalid", "SEARCH_HOST": "placeholder.invalid", "REGION": "eu"}
+    assert environment(real) == {"SEARCH_HOST": "es.invalid", "REGION": "eu"}
+    assert "now unset: BILLING" in str(real.unchecked)
+
+
+def test_redis_url_is_recognised_by_its_value(tmp_path):
+    files = application("import redis", "def count(): redis.from_url(os.environ.copy()['SHOP_REDIS_HOST'])")
+
+    found = lab(tmp_path, files, {"SHOP_REDIS_HOST": "rediss://cache.invalid:6380"}, ())
+
+    assert [command for _, command in found.obstacles] == ["celery-stack variables set SHOP_REDIS_HOST"]
+    assert "Redis:" not in str(found.unchecked)
+
+
+def test_optional_redis_url_is_not_asked_for_beside_a_given_host(tmp_path):
+    found = inspect(tmp_path, application("import redis", "os.getenv('REDIS_URL')"), variables={"REDIS_HOST": "cache.invalid"})
+
+    assert found.obstacles == []

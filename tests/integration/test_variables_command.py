@@ -158,3 +158,13 @@ def test_lab_that_imports_secrets_has_no_beat_until_it_is_asked_for(stack, tmp_p
     hosts.write_text(re.sub(r"# (?!With)", "", hosts.read_text()))
     stack("variables import .env")
     assert yaml.safe_load(hosts.read_text())["all"]["children"]["celery_beat"] == {"hosts": {"one": None}}
+
+
+def test_import_keeps_the_variables_of_the_labs_database(stack, tmp_path):
+    settings = 'lab_postgresql_password: "{{ vault_other }}"\ncelery_app_environment: {PRIMARY: 127.0.0.1, REGION: us}\n'
+    settings += 'celery_app_secret_environment: {PRIMARY_KEY: "{{ vault_other }}"}\ncelery_app_name: shop\n'
+    write(tmp_path, {"shop/group_vars/all/main.yml": settings})
+
+    assert "PRIMARY, PRIMARY_KEY. To confirm" in stack("variables import -", stdin="PRIMARY=db.invalid\nPRIMARY_KEY=hunter2\nREGION=eu")
+
+    assert json.loads(stack("variables --json")) == {"PRIMARY": "127.0.0.1", "PRIMARY_KEY": "(secret)", "REGION": "eu"}

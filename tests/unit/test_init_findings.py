@@ -96,7 +96,9 @@ def test_advice_for_requirements_in_keeps_the_private_index(tmp_path):
         ("DATABASE_URL", "mssql://db;PWD=ab/Zq7Vw9", "mssql://placeholder.invalid/0"),
         ("REDIS_HOST", "cache:6380,password=ab/Zq7Vw9", "placeholder.invalid"),
         ("REDIS_HOST", "cache:6380", "placeholder.invalid:6380"),
-        ("DB_ENGINE", "snowflake://shop:Zq7Vw9@account", ""),
+        ("DB_ENGINE", "snowflake://shop:Zq7Vw9@account", "snowflake://lab@placeholder.invalid"),
+        ("DB_ENGINE", "shop:Zq7Vw9", ""),
+        ("BASIC_LOGIN", "shop:4711", "placeholder.invalid"),
         ("DB_ENGINE", "django.db.backends.postgresql", "django.db.backends.postgresql"),
     ],
 )

@@ -91,8 +91,11 @@ class Variables:
 
     def read(self, path: str, *, with_servers: bool) -> tuple[dict[str, tuple[str, Storage]], list[str]]:
         """Return the variables of a .env file, each with its storage, and remarks."""
-        found, remarks = importing.read(Path(path), with_servers=with_servers or not self._is_lab)
-        secrets = self._inventory.variables_of(self._hosts[0])[SECRET]
+        settings = self._inventory.variables_of(self._hosts[0])
+        secrets = settings[SECRET]
+        current = {name: value for entries in (settings[PLAIN], secrets) if isinstance(entries, dict) for name, value in entries.items()}
+        supplied = importing.lab_database_variables(current, settings.get("lab_postgresql_password"))
+        found, remarks = importing.read(Path(path), with_servers=with_servers or not self._is_lab, supplied=supplied)
         stored = {name: (value, Storage.SECRET if name in secrets else env_file.storage_of(name, value)) for name, value in found.items()}
         return stored, remarks
 

@@ -146,7 +146,7 @@ def _inherited(earlier: list[list[str]]) -> dict[str, str]:
 def _parse(variables: dict[str, str], rest: list[str], found: Command) -> Command | None:
     for name, value in variables.items():
         is_secret = name != "CELERY_APP" and env_file.storage_of(name, value) is Storage.SECRET
-        is_private = name != SETTINGS and (is_secret or importing.names_server(name, value))
+        is_private = name != SETTINGS and (is_secret or importing.names_data_server(name, value))
         # REMAP_SIGTERM would make each deploy interrupt the running tasks.
         if is_private or value == WITHHELD or "$" in value or name == "REMAP_SIGTERM" or env_file.RESERVED.fullmatch(name):
             found.withheld.append(name)

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from ..inventories.database_variables import database_role
+from ..inventories.database_variables import LAB_ACCOUNT, LAB_HOST, LAB_PORT, database_role, prefix_of
 
 POSTGRESQL_DRIVERS = {"psycopg2", "psycopg2-binary", "psycopg2cffi", "psycopg", "psycopg-binary", "psycopg-c", "asyncpg", "pg8000"}
 OTHER_DRIVERS = {"mysqlclient", "pymysql", "aiomysql", "asyncmy", "mysql-connector-python", "mariadb", "pyodbc", "oracledb", "pymongo"}
@@ -25,18 +25,19 @@ CREATE_EXTENSION = re.compile(
     r"""(?:CREATE EXTENSION|["']create extension|CreateExtension\()(?i: if not exists)?(?:name=|[\s"'\\])+([a-z][\w-]*)"""
 )
 
-LOOPBACK = ("localhost", "127.0.0.1")
+LOOPBACK = ("localhost", LAB_HOST)
+ADDRESS_ROLES = ("url", "host")
 SERVER_URL = re.compile(r"((?P<postgresql>postg|psql|pgsql)|mysql|maria)[\w+]*://")
 
 
 def has_address(variables: Mapping[str, str]) -> bool:
     """Return whether one of these variables says where a database is."""
-    return any(SERVER_URL.match(value) or (database_role(name) in ("url", "host") and value.strip()) for name, value in variables.items())
+    return any(SERVER_URL.match(value) or (database_role(name) in ADDRESS_ROLES and value.strip()) for name, value in variables.items())
 
 
 def lab_login(password: str) -> dict[str, str]:
     """Return the `name`, `user` and `password` of a lab's database."""
-    return {"name": "lab", "user": "lab", "password": password}
+    return {"name": LAB_ACCOUNT, "user": LAB_ACCOUNT, "password": password}
 
 
 def extensions(engine: str, packages: Collection[str], files: Iterable[Path]) -> list[str]:
@@ -57,6 +58,8 @@ class Database:
     withheld: Mapping[str, str] = field(default_factory=dict)
     #: The roles that loading the application has shown, for variables whose names do not.
     learned: dict[str, str] = field(default_factory=dict)
+    #: The variables with which the team gives the address, as a URL or as a host. Empty if that is unknown.
+    form: list[str] = field(default_factory=list)
 
     @property
     def kind(self) -> str:
@@ -70,15 +73,33 @@ class Database:
             return "url"
         return self.learned.get(name) or database_role(name)
 
+    def addresses(self, names: Iterable[str]) -> list[str]:
+        """Return the variables for the database's URL or host."""
+        return [name for name in dict.fromkeys(names) if self.role(name) in ADDRESS_ROLES]
+
+    def fits_form(self, name: str) -> bool:
+        """Return whether a variable may be set beside the team's address. An application may refuse a URL beside a host."""
+        role = self.role(name)
+        if not role or not self.form or name in (*self.form, *self.withheld, *self.learned):
+            return True
+        # The defaults of a login are not the lab's.
+        is_needed = role in lab_login("") or (role == "port" and self.examples.get(name, "") not in ("", LAB_PORT))
+        prefixes = [prefix_of(host) for host in self.form if self.role(host) == "host"]
+        return is_needed and prefix_of(name) in prefixes
+
     def value(self, name: str, password: str, state: str) -> str:
         """Return a variable's value in a lab, or an empty string if there is none. SQLite's file is in the directory `state`."""
         if self.kind == "sqlite":
             return f"sqlite{'+aiosqlite' * self._is_async(name, 'aiosqlite')}:///{state}/db.sqlite3" if database_role(name) == "url" else ""
-        values = {"url": f"{self._scheme(name)}://lab:{password}@127.0.0.1:5432/lab", "host": "127.0.0.1", "port": "5432"}
+        values = {
+            "url": f"{self._scheme(name)}://{LAB_ACCOUNT}:{password}@{LAB_HOST}:{LAB_PORT}/{LAB_ACCOUNT}",
+            "host": LAB_HOST,
+            "port": LAB_PORT,
+        }
         values |= lab_login(password) | {"engine": self._engine(name)}
         # The team's own value shows whether a variable such as DB_SERVER takes a URL, or a port too.
         example = self.examples.get(name, "")
-        values["host"] = values["url"] if "://" in example else values["host"] + ":5432" * bool(re.search(r":\d+$", example))
+        values["host"] = values["url"] if "://" in example else values["host"] + f":{LAB_PORT}" * bool(re.search(r":\d+$", example))
         return values.get(self.role(name), "") if self.kind == "postgresql" else ""
 
     def _is_async(self, name: str, driver: str) -> bool:

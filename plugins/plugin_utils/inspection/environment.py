@@ -39,6 +39,7 @@ HONOURED = (
     *(f"celery_app_{name}" for name in ("build_environment", "build_packages", "packages", "writable_paths", "broker_url")),
     "celery_app_python_download",
     *("celery_app_sandbox_allow", "celery_app_runtime", "celery_broker", "lab_release", "lab_postgresql_extensions"),
+    *("lab_postgresql_password", "celery_app_deploy_commands"),
 )
 
 

@@ -17,7 +17,7 @@ from ...module_utils.builds.requirements_file import without_logins
 from ...module_utils.host.text import one_line
 from ...module_utils.sources.selection import is_tracked_sample
 from .. import paths
-from ..inventories import env_file, lab_beat
+from ..inventories import env_file, importing, lab_beat
 from ..inventories.application_environment import Storage
 from ..inventories.variable_files import VariableFile
 from . import broker, commands, environment, hosts_file, inventory
@@ -208,12 +208,14 @@ class Initialization:
             found.summary += map(one_line, installation.evidence.remarks)
             raise UnansweredError(found)
         found.unchecked[:0] = unreached
+        if installation.withheld:
+            self._remarks.append(f"Environment: {importing.WITHHELD.format(listed(installation.withheld))}")
         top = Path(found.settings["celery_app_source"]).expanduser().resolve()
         found.settings["celery_app_source"] = source_setting(found.settings["celery_app_source"], self.project, self.folder)
         if self.is_check:
             self._remarks += [f"Difference: {line}" for line in inventory.differences(found, request.current) if request.current]
         else:
-            self._write(target, request, found, loaded, top)
+            self._write(target, request, found, loaded, top, installation.withheld)
         return found, installation, loaded
 
     def _ask_host(self, target: environment.Environment, hosts: str) -> list[str]:
@@ -229,15 +231,18 @@ class Initialization:
             return [f"Host: init could not reach {variables['ansible_host']} to ask for its Debian release ({error}). {advice}"]
         return []
 
-    def _write(self, target: environment.Environment, request: Request, found: Proposal, loaded: Loaded, top: Path) -> None:
-        """Put a proposal and the options into the inventory. `top` is the source's directory."""
+    def _write(
+        self, target: environment.Environment, request: Request, found: Proposal, loaded: Loaded, top: Path, withheld: Sequence[str]
+    ) -> None:
+        """Put a proposal and the options into the inventory. `top` is the source's directory. The `withheld` variables are not imported."""
         current, options = request.current, self.options
         if not current:
             inventory.write(found, target.folder)
             target, record = environment.Environment(target.folder, self.secrets), target.record
             target.record = replace(record, settings=deepcopy(found.settings))
         target.merge(found, request.forced, is_complete=not loaded.plain.error, outdated=request.withheld)
-        target.add({name: value for name, value in request.imported.items() if name not in loaded.production}, options["accept"] or ())
+        imported = {name: value for name, value in request.imported.items() if name not in (*loaded.production, *withheld)}
+        target.add(imported, options["accept"] or ())
         # Releases omit only the usual names of such a file, and a deploy would advise importing it again.
         if options["env_file"] and (file := Path(options["env_file"]).resolve()).is_relative_to(top) and not is_tracked_sample(file):
             target.main.set("celery_app_exclude", [*dict.fromkeys((*current.get("celery_app_exclude", ()), f"/{file.relative_to(top)}"))])

@@ -112,6 +112,8 @@ class Installation:
     undecided: list[str] = field(default_factory=list)
     #: Remarks on the declared dependencies that are not installed.
     omitted: list[str] = field(default_factory=list)
+    #: The imported variables that loading the application has shown to belong to a database, so that a lab must not take them.
+    withheld: list[str] = field(default_factory=list)
     answers: Answers = field(default_factory=Answers)
     evidence: Evidence = field(default_factory=Evidence)
     #: Candidates in other projects of the repository, which are not installed.
@@ -126,6 +128,15 @@ class Installation:
     def candidates(self) -> list[Candidate]:
         """The possible entry points, the most likely first."""
         return entry_points.candidates(self.files, self.directory, self.findings, self.evidence, self.answers)
+
+    def withhold(self, name: str, stand_in: str = "") -> None:
+        """Take back the import of a variable, or the value that the workers' commands give it."""
+        self.answers.stand_ins[name] = stand_in
+        if name in self.answers.imported and self.answers.variables.pop(name, None) is not None:
+            self.withheld.append(name)
+        for command in self.evidence.commands:
+            if command.variables.pop(name, None) is not None:
+                command.withheld.append(name)
 
     def import_path(self, candidate: Candidate) -> list[Path]:
         """Return the directories that must be added to the import path for a candidate."""
@@ -232,7 +243,9 @@ class Installation:
     def database(self) -> Database:
         """The application's database. Read it after the installation."""
         examples = self.findings.variables | self.evidence.examples | self.evidence.samples | self.answers.stand_ins
-        return Database(self.packages, self.findings.imports, examples, self.answers.stand_ins)
+        found = Database(self.packages, self.findings.imports, examples, self.answers.stand_ins)
+        found.form[:] = found.addresses([*self.answers.stand_ins, *(name for name, value in self.answers.variables.items() if value)])
+        return found
 
     def uv(self, *arguments: str, inherited: Mapping[str, str] = os.environ) -> str:
         """Run uv with pip's indexes. Return its error, or '' if it succeeds."""

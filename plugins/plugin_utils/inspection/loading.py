@@ -13,13 +13,18 @@ import subprocess
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cache
+from itertools import dropwhile
 from pathlib import Path
+from typing import Any
 
 from ...module_utils.builds.requirements_file import without_logins
-from ..inventories import env_file
-from ..inventories.database_variables import database_role, is_about_database
+from ..inventories import env_file, importing
+from ..inventories.addresses import has_real_address, is_real
+from ..inventories.database_variables import database_role
+from . import connections
 from .commands import SETTINGS
-from .database import LOOPBACK, has_address, lab_login
+from .connections import Connection
+from .database import LOOPBACK, has_address
 from .entry_points import has_own_settings, settings_modules
 from .installation import Installation
 from .search import Candidate
@@ -34,10 +39,13 @@ ISOLATE = ("unshare", "--map-root-user", "--net")
 REDIS_VARIABLE = re.compile(
     r"(?!(USE|ENABLE|DISABLE|NO)_)(\w+_)?(BROKER|CELERY_+BACKEND|RESULT_BACKEND|REDIS|CACHE|\w*AMQP)(_+(URL|URI|DSN|LOCATION))?|REDIS_\w+_URL"
 )
+REDIS_URL = re.compile(r"redis[\w+]*://")
 DIRECTORY_VARIABLE = re.compile(r"(\w+_)?(?P<kind>DATA|MEDIA|STATIC|LOGS?)(_+(DIR|ROOT|PATH))?")
 SECRET_VARIABLE = re.compile(r"(\w+_)?SECRET(_+KEY)?")
 #: The tests for the variables to which the inventory gives a value.
 SUPPLIED = (database_role, REDIS_VARIABLE.fullmatch, DIRECTORY_VARIABLE.fullmatch, SECRET_VARIABLE.fullmatch)
+#: The most lines of a command's error that are shown.
+ERROR_LINES = 6
 READ_ONLY = "Read-only file system"
 PASSWORD = "only-for-the-inspection"  # noqa: S105
 
@@ -83,6 +91,8 @@ class Report:
     database_host: str = ""
     #: The `name`, `user` and `password` of Django's default database.
     database_login: dict[str, str] = field(default_factory=dict)
+    #: Django's databases, the default one first, or else SQLAlchemy's engines.
+    databases: list[Connection] = field(default_factory=list)
     caches: list[str] = field(default_factory=list)
     secret_key: str = ""
     has_beat_app: bool = False
@@ -92,6 +102,11 @@ class Report:
     def failure(self) -> str:
         """The error and its place, on separate lines."""
         return f"{self.error}\n{self.place}".strip()
+
+    @property
+    def main_databases(self) -> list[Connection]:
+        """Django's default database, or else all engines."""
+        return self.databases[:1] if self.is_django else self.databases
 
 
 @dataclass
@@ -135,12 +150,16 @@ def _marker(name: str) -> str:
     return f"0{name.lower().replace('_', '-')}0"
 
 
+def _takes_redis_url(name: str, installation: Installation) -> bool:
+    return bool(REDIS_VARIABLE.fullmatch(name) or REDIS_URL.match(installation.answers.stand_ins.get(name, "")))
+
+
 def _value(name: str, installation: Installation) -> str:
     work, evidence = installation.work, installation.evidence
     if DIRECTORY_VARIABLE.fullmatch(name):
         (work / _marker(name)).mkdir(exist_ok=True)
         return f"{work / _marker(name)}/"
-    if REDIS_VARIABLE.fullmatch(name):
+    if _takes_redis_url(name, installation):
         return f"redis://{_marker(name)}.invalid/0"
     if "DEBUG" in name or "EAGER" in name:
         return "0"
@@ -150,6 +169,8 @@ def _value(name: str, installation: Installation) -> str:
     if value := installation.database.value(name, PASSWORD, str(work)):
         return value
     sample = installation.answers.stand_ins.get(name) or evidence.samples.get(name) or next(iter(evidence.variables.get(name, ())), "")
+    if installation.answers.is_lab and has_real_address(name, sample):
+        return importing.placeholder(name, sample)
     if sample and not SECRET_VARIABLE.fullmatch(name):
         return sample
     if database_role(name) == "url":
@@ -175,9 +196,22 @@ def is_isolated(installation: Installation) -> bool:
 
 
 def run(installation: Installation, candidate: Candidate, variables: Mapping[str, str], *command: str | Path) -> str:
-    """Run a command of the application. Return the last line of its error, or an empty string."""
+    """Run a command of the application. Return its `failure_of`, or an empty string."""
     status, output = execute(installation, candidate, variables, *command)
-    return f"it exited with status {status}: {''.join(output.splitlines()[-1:])}" if status else ""
+    return failure_of(status, output) if status else ""
+
+
+def failure_of(status: int, output: str) -> str:
+    """Return a failed command's status and error on one line: the text after its last traceback, or else its last lines."""
+    lines = [line for line in output.splitlines() if line.strip()]
+    frames = [number for number, line in enumerate(lines) if line.startswith('  File "')]
+    shown = lines[-ERROR_LINES:]
+    if frames:
+        # The last line may be only a link or a tool's usage, so the exception comes first.
+        shown = list(dropwhile(lambda line: line.startswith(" "), lines[frames[-1] :]))[:ERROR_LINES] or shown
+    # pydantic quotes a shortened input, in which a secret is not recognised.
+    error = " ".join(line.partition("input_value=")[0].strip() for line in shown)
+    return f"it exited with status {status}: {error}"
 
 
 def execute(installation: Installation, candidate: Candidate, variables: Mapping[str, str], *command: str | Path) -> tuple[int, str]:
@@ -222,7 +256,9 @@ def examine(installation: Installation, candidate: Candidate, variables: Mapping
     options = {"application": str(candidate), "setup": installation.findings.setup, "include": include, "own": [*map(str, own)]}
     sandbox = {"writable": installation.writable, "jit": installation.allows_jit}
     error = run(installation, candidate, variables, "python", "-P", PROBE, path, json.dumps(options | sandbox))
-    report = Report(**json.loads(path.read_text())) if path.exists() else Report(error=error or "it exited during the import")
+    facts: dict[str, Any] = json.loads(path.read_text()) if path.exists() else {"error": error or "it exited during the import"}
+    facts["databases"] = [Connection(**parts) for parts in facts.get("databases", ())]
+    report = Report(**facts)
     installation.written += report.written
     installation.database.examples.update(report.defaults | installation.database.examples)
     error, place, *gaps = (_masked(text, installation) for text in (report.error, report.place, *report.gaps))
@@ -235,11 +271,17 @@ def _missing(installation: Installation, report: Report, values: dict[str, str])
     unset = [name for name in unset if REDIS_VARIABLE.fullmatch(name) or not env_file.RESERVED.fullmatch(name)]
     words = re.findall(r"\w+", report.error.partition(": ")[2].upper())
     # pydantic names a field without the prefix of its variable.
-    yield [name for name in unset if name in words] or [name for name in unset if name.partition("_")[2] in words]
+    groups = [[name for name in unset if name in words] or [name for name in unset if name.partition("_")[2] in words]]
     if READ_ONLY in report.error:
-        yield list(filter(DIRECTORY_VARIABLE.fullmatch, unset))
+        groups.append(list(filter(DIRECTORY_VARIABLE.fullmatch, unset)))
     elif not re.match("(OSError|ImportError|ModuleNotFoundError)", report.error):
-        yield from (list(filter(is_supplied, unset)) for is_supplied in SUPPLIED)
+        groups += [list(filter(is_supplied, unset)) for is_supplied in SUPPLIED]
+        groups.append([name for name in unset if name in installation.answers.stand_ins])
+    fits_form = installation.database.fits_form
+    yield from (list(filter(fits_form, names)) for names in groups)
+    # Another form of the database's address is the last resort. A start script may derive it from the team's variables.
+    if not all(map(fits_form, groups[0])):
+        yield groups[0]
 
 
 def _required(
@@ -260,7 +302,8 @@ def _required(
             break
     if report.error:
         # The inventory gets no placeholder that has not worked, so the error must be the one without them.
-        values = {name: value for name, value in values.items() if name in known or any(is_supplied(name) for is_supplied in SUPPLIED)}
+        kept = {*known, *installation.database.addresses(values), *filter(installation.answers.stand_ins.get, values)}
+        values = {name: value for name, value in values.items() if name in kept or any(is_supplied(name) for is_supplied in SUPPLIED)}
         report = probe(values)
     # An unnecessary variable would replace the application's default.
     for name in [name for name in values if name not in known]:
@@ -270,56 +313,166 @@ def _required(
     return values, report
 
 
-def _login_variables(
-    installation: Installation, probe: Callable[[dict[str, str]], Report], values: dict[str, str], report: Report
-) -> dict[str, str]:
-    """Find the variables for those parts of Django's database login that `values` have not reached. Return them with their values."""
+def _placeholders(installation: Installation) -> dict[str, str]:
+    """Return a lab's values for the withheld addresses of the servers that it does not run."""
+    answers = installation.answers
+    if not answers.is_lab:
+        return {}
+    names = [name for name, value in answers.stand_ins.items() if value and not importing.names_data_server(name, value)]
+    return {name: _value(name, installation) for name in names if name not in answers.variables and not REDIS_VARIABLE.fullmatch(name)}
+
+
+@dataclass
+class Attempt:
+    """The variables without which an application does not load, the optional ones for its database, and the report with both."""
+
+    required: dict[str, str]
+    servers: dict[str, str]
+    report: Report
+    #: Whether the application has refused further variables for its database.
+    is_refused: bool = False
+
+
+def _attempt(installation: Installation, probe: Callable[[dict[str, str]], Report]) -> Attempt:
+    """Load the application with the variables that it needs, and with a lab's database unless the operator has given one."""
     found = installation.database
-    lacking = [role for role, value in report.database_login.items() if value != lab_login(PASSWORD)[role]]
-    for name in [name for name in (*values, *report.unset) if is_about_database(name) and not found.role(name)]:
-        if not lacking:
+    required, report = _required(installation, probe, _placeholders(installation))
+    # The database's variables are often optional, and setting one makes the application read the next.
+    servers: dict[str, str] = {}
+    while not report.error and not has_address(installation.answers.variables):
+        names = filter(found.fits_form, (*report.unset, *installation.answers.stand_ins))
+        more = {name: _value(name, installation) for name in names if found.value(name, PASSWORD, "")}
+        if more.keys() <= servers.keys():
             break
-        login = probe(values | {name: _marker(name)}).database_login
-        if role := next((role for role in lacking if login.get(role) == _marker(name)), ""):
-            found.learned[name] = role
-            lacking.remove(role)
-    return {name: _value(name, installation) for name in found.learned}
+        values, next_report = _required(installation, probe, required | servers | more)
+        if next_report.error:
+            return Attempt(required, servers, report, is_refused=True)
+        servers |= more
+        required, report = {name: value for name, value in values.items() if name not in servers}, next_report
+    return Attempt(required, servers, report)
+
+
+def _attempt_in_one_form(installation: Installation, probe: Callable[[dict[str, str]], Report]) -> Attempt:
+    """Return an attempt with a form of the database's address that the application takes: the team's, a URL, or a host."""
+    found, read = installation.database, list(installation.findings.variables)
+
+    def watched(values: dict[str, str]) -> Report:
+        report = probe(values)
+        read.extend(report.unset)
+        return report
+
+    first, form = _attempt(installation, watched), list(found.form)
+    addresses = found.addresses(read)
+    if form:
+        # The team's variables may be for another program. Reading a variable that is set leaves no trace.
+        if not addresses or any(name in addresses or name in installation.answers.variables for name in form):
+            return first
+        found.form.clear()
+        second = _attempt(installation, probe)
+        if not (second.is_refused or second.report.error) or first.report.error:
+            return second
+    elif first.is_refused or first.report.error:
+        urls = [name for name in addresses if found.role(name) == "url"]
+        hosts = [name for name in addresses if name not in urls]
+        forms = [urls, hosts] if urls and hosts else []
+        # The form in the launch files or the samples comes first.
+        for names in sorted(forms, key=installation.evidence.examples.keys().isdisjoint):
+            found.form[:] = names
+            second = _attempt(installation, probe)
+            if not (second.is_refused or second.report.error):
+                return second
+    found.form[:] = form
+    return first
+
+
+def _withhold_hosts(installation: Installation, report: Report, variables: Mapping[str, str]) -> bool:
+    """Withhold those of the `variables` that hold the host of a real database. Return whether there were any."""
+    names = {name for one in report.databases if is_real(one.host) for name in connections.holders(one.host, variables)}
+    for name in sorted(names):
+        installation.withhold(name, importing.placeholder(name, variables[name]))
+    return bool(names)
+
+
+def _learn_database(installation: Installation, probe: Callable[[dict[str, str]], Report], attempt: Attempt, own: dict[str, str]) -> None:
+    """Find the database's variables whose names do not show it, and give them a lab's values in the attempt.
+
+    `own` are the variables that a lab may replace, although they are set. The argument of `probe` overrides any variable.
+    """
+    found, answers = installation.database, installation.answers
+
+    def values() -> dict[str, str]:
+        return attempt.required | attempt.servers
+
+    def databases(more: dict[str, str]) -> list[Connection]:
+        return probe(values() | more).main_databases
+
+    def apply_learned() -> None:
+        new = {name: value for name in found.learned if (value := found.value(name, PASSWORD, ""))}
+        if new.items() <= values().items():
+            return
+        for name in own.keys() & new.keys():
+            installation.withhold(name)
+        attempt.required = {name: value for name, value in attempt.required.items() if name not in new}
+        attempt.servers |= new
+        attempt.report = probe(values())
+
+    server = connections.main_server(attempt.report.main_databases)
+    if server and not (server.host in LOOPBACK and found.addresses(values())):
+        # Real hosts can use a default that is a complete address.
+        is_usable = not answers.is_lab and "." in server.host and is_real(server.host)
+        unset = [] if is_usable else attempt.report.unset
+        name = connections.learn_address(found, databases, server.host, answers.variables | own | values(), unset)
+        if name in answers.variables and name not in own:
+            return
+        apply_learned()
+        server = connections.main_server(attempt.report.main_databases)
+    if server and server.host in LOOPBACK and found.kind == "postgresql" and (attempt.report.is_django or found.addresses(values())):
+        connections.learn_login(found, databases, server, PASSWORD, own | values(), attempt.report.unset)
+        apply_learned()
 
 
 def load(installation: Installation, candidate: Candidate) -> Loaded:
     """Load a candidate with its most likely settings module. A failure is in the result."""
-    evidence, given = installation.evidence, installation.answers.variables
-    modules = settings_modules(candidate, installation.findings, evidence, installation.answers)
-    production = {name: value for name, value in shared_variables(evidence.commands).items() if name not in (*given, SETTINGS)}
+    evidence, answers = installation.evidence, installation.answers
+    modules = settings_modules(candidate, installation.findings, evidence, answers)
     module = next(iter(modules), "")
-    if module and module != given.get(SETTINGS) and not has_own_settings(candidate, installation.findings, module):
-        production[SETTINGS] = module
-    # A guessed module is written to the inventory only if it loads tasks.
-    certain = {name: value for name, value in production.items() if name != SETTINGS or modules[module].startswith("--")}
-    if installation.failure:
-        return Loaded(candidate, Report(error=installation.failure.text), Report(), settings_modules=modules, production=certain)
+
+    def production() -> dict[str, str]:
+        found = {name: value for name, value in shared_variables(evidence.commands).items() if name not in (*answers.variables, SETTINGS)}
+        if module and module != answers.variables.get(SETTINGS) and not has_own_settings(candidate, installation.findings, module):
+            found[SETTINGS] = module
+        return found
+
+    def certain() -> dict[str, str]:
+        """A guessed module is written to the inventory only if it loads tasks."""
+        return {name: value for name, value in production().items() if name != SETTINGS or modules[module].startswith("--")}
+
+    def replaceable() -> dict[str, str]:
+        """A lab may replace the variables of the commands and of this run's import, but not those in the inventory."""
+        imported = {name: value for name, value in answers.variables.items() if name in answers.imported}
+        return imported | production() if answers.is_lab else {}
 
     def probe(values: dict[str, str]) -> Report:
-        return examine(installation, candidate, values | given | production)
+        return examine(installation, candidate, values | answers.variables | production())
 
+    def overriding(values: dict[str, str]) -> Report:
+        return examine(installation, candidate, answers.variables | production() | values)
+
+    if installation.failure:
+        return Loaded(candidate, Report(error=installation.failure.text), Report(), settings_modules=modules, production=certain())
     installation.announce(f"Loading {candidate}")
-    required, plain = _required(installation, probe, {})
-    # The database's variables are often optional, and setting one makes the application read the next.
-    servers: dict[str, str] = {}
-    while not plain.error and not has_address(given):
-        names = (*plain.unset, *installation.answers.stand_ins)
-        more = {name: _value(name, installation) for name in names if installation.database.value(name, PASSWORD, "")}
-        if more.keys() <= servers.keys() or (attempt := _required(installation, probe, required | servers | more))[1].error:
-            break
-        servers |= more
-        required, plain = {name: value for name, value in attempt[0].items() if name not in servers}, attempt[1]
-    if installation.database.kind == "postgresql" and plain.database_host in LOOPBACK and not has_address(given):
-        servers |= _login_variables(installation, probe, required | servers, plain)
-        plain = probe(required | servers) if installation.database.learned else plain
-    kinds = (REDIS_VARIABLE, DIRECTORY_VARIABLE, SECRET_VARIABLE)
-    optional = {name: _value(name, installation) for name in plain.unset if any(kind.fullmatch(name) for kind in kinds)}
+    attempt = _attempt_in_one_form(installation, probe)
+    if _withhold_hosts(installation, attempt.report, replaceable()):
+        attempt = _attempt_in_one_form(installation, probe)
+    if not has_address(answers.variables):
+        _learn_database(installation, overriding, attempt, replaceable())
+    required, servers, plain = attempt.required, attempt.servers, attempt.report
+    kinds = (DIRECTORY_VARIABLE, SECRET_VARIABLE)
+    names = [name for name in plain.unset if _takes_redis_url(name, installation) or any(kind.fullmatch(name) for kind in kinds)]
+    optional = {name: _value(name, installation) for name in names}
     marked = probe(required | servers | optional) if optional and not plain.error else plain
     if marked.error:
         marked, optional = plain, {}
-    variables = required | servers | optional | given | production
-    return Loaded(candidate, plain, marked, [*required], [*required, *optional], modules, production if plain.tasks else certain, variables)
+    variables = required | servers | optional | answers.variables | production()
+    written = production() if plain.tasks else certain()
+    return Loaded(candidate, plain, marked, [*required], [*required, *optional], modules, written, variables)

@@ -3,6 +3,7 @@
     python probe.py REPORT OPTIONS
 
 OPTIONS is a JSON object with the arguments of `main`. `python probe.py check ...` runs that command of the runtime, but sends no task.
+`python probe.py engines REPORT SCRIPT ...` shows which databases a script would connect to.
 """
 
 from __future__ import annotations
@@ -201,6 +202,51 @@ def has_migrations() -> bool:
     return False
 
 
+def describe_url(url: Any) -> dict[str, str]:
+    """Return the parts of a URL of SQLAlchemy. Drivers prefer a host in its query, and libpq falls back to its own variable."""
+    host = url.query.get("host") or url.host
+    if not host and url.drivername.startswith("postg"):
+        host = os.environ.get("PGHOST")
+    parts = {"engine": url.drivername, "host": host, "port": url.port, "name": url.database, "user": url.username, "password": url.password}
+    return {part: str(value or "") for part, value in parts.items()}
+
+
+def describe_databases() -> dict[str, Any]:
+    """Return Django's databases, the default one first, or else SQLAlchemy's engines."""
+    settings = getattr(sys.modules.get("django.conf"), "settings", None)
+    if settings and settings.configured:
+        parts = ("engine", "host", "port", "name", "user", "password")
+        aliases = sorted(settings.DATABASES, key=lambda alias: alias != "default")
+        return {"databases": [{part: str(settings.DATABASES[alias].get(part.upper()) or "") for part in parts} for alias in aliases]}
+    if module := sys.modules.get("sqlalchemy.engine"):
+        return {"databases": [describe_url(one.url) for one in gc.get_objects() if issubclass(type(one), module.Engine)]}
+    return {}
+
+
+def trace_engines(report: str, program: str, *arguments: str) -> None:
+    """Run a Python script whose engines of SQLAlchemy cannot connect. The report lists those that it `created` and `used`."""
+    engine = import_module("sqlalchemy.engine").Engine
+    found: dict[str, list[dict[str, str]]] = {"created": [], "used": []}
+
+    def record(kind: str, url: Any) -> None:
+        found[kind].append(describe_url(url))
+        Path(report).write_text(json.dumps(found))
+
+    def created(self: Any, name: str, value: Any) -> None:
+        object.__setattr__(self, name, value)
+        if name == "url":
+            record("created", value)
+
+    def refuse(self: Any, *_args: Any, **_options: Any) -> None:
+        record("used", self.url)
+        raise ConnectionRefusedError("init connects to no database")
+
+    # create_engine() derives the valid options from the constructor's code, so the constructor cannot be wrapped.
+    engine.__setattr__, engine.connect, engine.raw_connection = created, refuse, refuse
+    sys.argv = [program, *arguments]
+    runpy.run_path(program, run_name="__main__")
+
+
 def describe_flask() -> dict[str, Any]:
     """Return whether a Flask application is in debug mode. Celery may have no reference to it."""
     flask = sys.modules.get("flask")
@@ -294,6 +340,8 @@ def main(report: str, application: str, setup: str, include: list[str], own: lis
             found |= describe_flask()
         with section("Django's settings", found):
             found |= describe_django()
+        with section("the databases", found):
+            found |= describe_databases()
     with section("the pydantic settings", found):
         defaults = dict(model_variables(roots))
         unset[:0] = [name for name in defaults if name not in os.environ]
@@ -307,6 +355,8 @@ if __name__ == "__main__" and sys.argv[1] == "check":
     importing: Any = import_module("celery_platform._bootstrap.importing")
     importing._configured_copy = lambda app: SimpleNamespace(send_task=partial(discard_task, [], app))
     runpy.run_module("celery_platform.cli", run_name="__main__")
+elif __name__ == "__main__" and sys.argv[1] == "engines":
+    trace_engines(*sys.argv[2:])
 elif __name__ == "__main__":
     main(sys.argv[1], **json.loads(sys.argv[2]))
     # The application may have started threads.

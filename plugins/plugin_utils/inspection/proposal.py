@@ -3,24 +3,20 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
 from pathlib import Path
 
 from ...module_utils.builds.build_system import builders, pyproject
 from ...module_utils.builds.project_install import has_entry_points
 from ...module_utils.host.text import one_line
+from ..inventories import importing
+from ..inventories.addresses import has_real_address
 from ..inventories.application_environment import PLAIN, escaped
-from . import broker, load_failure, native, variables, verdict, workers
+from . import broker, load_failure, migrations, native, variables, verdict, workers
 from .installation import DEBIAN_PYTHONS, Installation
-from .loading import Loaded, examine, execute, run
+from .loading import Loaded, examine, run
 from .questions import Obstacle, listed
-from .result import Proposal
+from .result import PLAIN_NAME, Proposal
 from .search import DEVELOPMENT, Findings
-
-#: Names that an application supplies are written to the inventory only if they cannot be mistaken for a template.
-PLAIN_NAME = re.compile(r"[\w.:@/-]+")
-#: The line with which `alembic heads` lists a revision.
-ALEMBIC_HEAD = re.compile(r"(?m)^\S+ .*\((effective )?head\)")
 
 
 def propose(installation: Installation, *, has_cache: bool = True) -> tuple[Proposal, Loaded]:
@@ -30,6 +26,8 @@ def propose(installation: Installation, *, has_cache: bool = True) -> tuple[Prop
         InspectionError: if it has no Celery application.
     """
     findings = installation.findings
+    if installation.answers.is_lab:
+        _withhold_addresses(installation)
     loaded, doubts = verdict.choose(installation)
     applications = {one.application if one.origin == "--worker" else "" for one in installation.evidence.workers}
     has_given_application = installation.answers.application or (len(applications) == 1 and all(applications))
@@ -52,9 +50,9 @@ def propose(installation: Installation, *, has_cache: bool = True) -> tuple[Prop
     _queues(proposal, installation, loaded)
     if findings.remote_control:
         proposal.settings["celery_app_producer_control"] = True
-    _migration(proposal, installation, loaded)
     if not installation.failure:
         variables.propose(proposal, installation, loaded, has_cache=has_cache)
+    migrations.propose(proposal, installation, loaded)
     if loaded.plain.error:
         proposal.obstacles.append(installation.failure or load_failure.obstacle(installation, loaded))
     else:
@@ -76,6 +74,14 @@ def propose(installation: Installation, *, has_cache: bool = True) -> tuple[Prop
     proposal.undecided, proposal.unchecked = list(map(one_line, proposal.undecided)), list(map(one_line, proposal.unchecked))
     proposal.summary = [f"{label:<13}{one_line(text)}" for label, text in _summary(proposal, installation, loaded) if text]
     return proposal, loaded
+
+
+def _withhold_addresses(installation: Installation) -> None:
+    """Remove the addresses of real servers from the commands' variables."""
+    for command in installation.evidence.commands:
+        for name, value in list(command.variables.items()):
+            if has_real_address(name, value):
+                installation.withhold(name, importing.placeholder(name, value))
 
 
 def _summary(proposal: Proposal, installation: Installation, loaded: Loaded) -> list[tuple[str, str]]:
@@ -187,17 +193,8 @@ def _queues(proposal: Proposal, installation: Installation, loaded: Loaded) -> N
         proposal.unchecked.append("Queues: the source computes `queue=`. Its values must be in celery_app_queues, and have a worker.")
 
 
-def _management_command(installation: Installation, loaded: Loaded) -> str:
-    modules, directory = installation.findings.management_modules, installation.directory
-    scripts = sorted(directory.glob("**/manage.py"), key=lambda file: (file.parent != loaded.candidate.root, len(file.parts)))
-    programs = [f"python {name}" for script in scripts if PLAIN_NAME.fullmatch(name := str(script.relative_to(directory)))]
-    programs += [f"python -m {module.removesuffix('.__main__')}" for module in modules if module.endswith(".__main__")]
-    programs += [script for script, module in installation.scripts.items() if module in modules and PLAIN_NAME.fullmatch(script)]
-    return [*programs, "python -m django"][0]
-
-
 def _build_commands(proposal: Proposal, installation: Installation, loaded: Loaded) -> None:
-    report, manage = loaded.marked, _management_command(installation, loaded)
+    report, manage = loaded.marked, migrations.management_command(installation, loaded)
     if not report.is_django or installation.is_package:
         return
     commands = []
@@ -235,48 +232,3 @@ def _missing_tasks(proposal: Proposal, installation: Installation, loaded: Loade
         proposal.unchecked.append(f"Tasks: the source sends or schedules these, but the workers would not know them: {listed(unknown)}.")
     if unused := verdict.unimported_task_modules(installation, loaded, loaded.marked):
         proposal.unchecked.append(f"Tasks: these modules define tasks, but loading the application did not import them: {listed(unused)}.")
-
-
-def _alembic_programs(installation: Installation, loaded: Loaded) -> Iterator[str]:
-    """Yield the commands that may run Alembic for the application."""
-    for file in sorted(installation.directory.glob("**/alembic.ini"), key=lambda file: len(file.parts))[:1]:
-        if "flask-migrate" in installation.packages:
-            module = loaded.candidate.module
-            names = [installation.database.examples.get("FLASK_APP", ""), module, module.partition(".")[0], "run", "main", "manage"]
-            yield "flask db"
-            yield from (f"env FLASK_APP={name} flask db" for name in dict.fromkeys(names) if PLAIN_NAME.fullmatch(name))
-        if file.parent == installation.directory:
-            yield "alembic"
-        elif PLAIN_NAME.fullmatch(folder := str(file.parent.relative_to(installation.directory))):
-            yield from (f"alembic -c {folder}/alembic.ini", f"env -C {folder} alembic")
-
-
-def _migration(proposal: Proposal, installation: Installation, loaded: Loaded) -> None:
-    report = loaded.marked
-    if loaded.plain.error:
-        # A guessed command could let a lab migrate a real database whose address is fixed in the settings.
-        problem = "no command is derived until the application loads, and its queues may be incomplete"
-        proposal.unchecked.append(f"Migrations: {problem}. To deploy anyway, set celery_app_deploy_commands and celery_app_queues.")
-    elif report.is_django and report.database in ("", "dummy"):
-        proposal.undecided.append("Migrations: Django has no database. If it has one in production, set celery_app_deploy_commands.")
-    elif report.has_migrations:
-        proposal.settings["celery_app_deploy_commands"] = [f"{_management_command(installation, loaded)} migrate --noinput"]
-    elif programs := list(_alembic_programs(installation, loaded)):
-        _alembic_migration(proposal, installation, loaded, programs)
-    else:
-        proposal.undecided.append("Migrations: none were found. If the application has a database, set celery_app_deploy_commands.")
-
-
-def _alembic_migration(proposal: Proposal, installation: Installation, loaded: Loaded, programs: list[str]) -> None:
-    for program in programs:
-        # `heads` loads the application and the revisions, and needs no database.
-        status, output = execute(installation, loaded.candidate, loaded.variables, *program.split(), "heads")
-        if status:
-            continue
-        if heads := ALEMBIC_HEAD.findall(output):
-            # Alembic refuses `head` if there are several.
-            proposal.settings["celery_app_deploy_commands"] = [f"{program} upgrade {'heads' if len(heads) > 1 else 'head'}"]
-        else:
-            proposal.unchecked.append(f"Migrations: `{program} heads` lists no revision, so no deploy command creates the tables.")
-        return
-    proposal.unchecked.append(f"Migrations: `{programs[0]} heads` failed, so none run. Set celery_app_deploy_commands.")

@@ -35,6 +35,8 @@ class Answers:
     secrets: tuple[str, ...] = ()
     #: All variables of --env-file, including those that were not imported.
     env_file: dict[str, str] = field(default_factory=dict)
+    #: The variables that this run imports, and that the inventory does not have yet.
+    imported: tuple[str, ...] = ()
     #: The variables for servers that were not imported, with placeholders. The application may read them where the probe cannot see it.
     stand_ins: dict[str, str] = field(default_factory=dict)
     #: The path of --env-file.

@@ -45,7 +45,12 @@ class Request:
         self.current = {} if is_example else target.main.values
         self.edited = {name: value for name, value in _decisions(self.current).items() if value != _decisions(record.settings)[name]}
         self._variables = env_file.read(Path(options["env_file"])) if options["env_file"] else {}
-        self.imported, self.remarks = importing.read(Path(options["env_file"]), with_servers=not is_lab) if self._variables else ({}, [])
+        self.imported: dict[str, str] = {}
+        self.remarks: list[str] = []
+        if self._variables:
+            written = target.variables.entries(PLAIN) | target.variables.entries(SECRET)
+            supplied = importing.lab_database_variables(written, self.current.get("lab_postgresql_password"))
+            self.imported, self.remarks = importing.read(Path(options["env_file"]), with_servers=not is_lab, supplied=supplied)
         skipped = {name: value for name, value in self._variables.items() if name not in self.imported}
         record.stand_ins |= importing.stand_ins(skipped)
         chosen = {name: str(options[name]) for name in ANSWERS if options[name]}
@@ -78,6 +83,7 @@ class Request:
             variables={name: value for name, value in (known | self.imported).items() if name not in self.forced},
             secrets=(*target.variables.entries(SECRET),),
             env_file=self._variables,
+            imported=tuple(name for name in self.imported if name not in known),
             stand_ins=target.record.stand_ins,
             env_path=Path(self._options["env_file"]).resolve() if self._options["env_file"] else None,
             is_lab=self._is_lab,

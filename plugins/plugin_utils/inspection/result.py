@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
 from typing import Any
 
 from ..inventories.application_environment import SETTINGS
 from .questions import Obstacle, Question
+
+#: Names that an application supplies are written to the inventory only if they cannot be mistaken for a template.
+PLAIN_NAME = re.compile(r"[\w.:@/-]+")
 
 
 @dataclass

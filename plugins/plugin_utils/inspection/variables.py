@@ -8,12 +8,14 @@ from pathlib import Path
 
 from ...module_utils.host.text import escaped_list
 from ..inventories import env_file, importing
+from ..inventories.addresses import is_real
 from ..inventories.application_environment import PLAIN, SECRET, URL_LISTS, escaped
-from . import database
+from ..inventories.database_variables import prefix_of
+from . import connections, database
 from .commands import SETTINGS
 from .database import LOOPBACK
 from .installation import Installation
-from .loading import DIRECTORY_VARIABLE, REDIS_VARIABLE, SECRET_VARIABLE, Loaded
+from .loading import DIRECTORY_VARIABLE, REDIS_URL, REDIS_VARIABLE, SECRET_VARIABLE, Loaded
 from .questions import Obstacle, listed
 from .result import Proposal
 
@@ -22,7 +24,6 @@ REDIS_LIBRARY = re.compile(r"(aio)?redis|django_redis|channels|flask_(caching|li
 #: The modules with which an application stores data of its own.
 REDIS_CLIENT = re.compile(r"((aio)?redis|valkey|django_redis|django_rq|rq)\b")
 REDIS_HOST = re.compile(r"(\w+_)?(REDIS|VALKEY)_?(\w+_)?(HOST|HOSTNAME|SERVER|ADDR|ADDRESS)")
-REDIS_URL = re.compile(r"redis[\w+]*://")
 #: Django's paths that the services or the build commands write to.
 CREATED_PATHS = ("STATIC_ROOT", "MEDIA_ROOT")
 WRITTEN_PATHS = (*CREATED_PATHS, "the database")
@@ -61,7 +62,14 @@ def _redis(proposal: Proposal, installation: Installation, loaded: Loaded, unset
     caches, brokers, backends = map(loaded.variables_in, (" ".join(report.caches), report.broker_url, report.result_backend))
     uses_redis = "redis" in " ".join(report.caches).lower() or any(map(REDIS_LIBRARY.match, installation.findings.imports))
     examples = installation.database.examples
-    urls = [name for name in unset if examples.get(name, "").startswith("redis://")]
+    given = installation.answers.variables
+    # The application may read a variable of --env-file where the probe cannot see it.
+    withheld = [name for name, value in installation.answers.stand_ins.items() if uses_redis and REDIS_URL.match(value)]
+    unset = [name for name in dict.fromkeys((*unset, *withheld)) if name not in given]
+    urls = [name for name in unset if name in withheld or REDIS_URL.match(examples.get(name, ""))]
+    # A team that gives a host does not use the optional URL of the same server.
+    with_host = {prefix_of(name) for name, value in given.items() if value and REDIS_HOST.fullmatch(name)} - {""}
+    unset = [name for name in unset if name in loaded.required or name in withheld or prefix_of(name) not in with_host]
     has_client = any(map(REDIS_CLIENT.match, installation.findings.imports))
     undecided = []
     for name in (name for name in unset if REDIS_VARIABLE.fullmatch(name) or name in urls):
@@ -72,7 +80,7 @@ def _redis(proposal: Proposal, installation: Installation, loaded: Loaded, unset
         if is_own and has_cache and not env_file.RESERVED.fullmatch(name):
             if "CACHE" in name or (name in caches and not has_client):
                 proposal.add(CACHE, name)
-            elif has_client or name in loaded.read or not report.is_django:
+            elif has_client or name in (*loaded.read, *withheld) or not report.is_django:
                 undecided.append(name)
         elif name in brokers or re.search("BROKER|AMQP", name):
             if is_required or (loaded.plain.is_eager and name in brokers):
@@ -91,17 +99,18 @@ def _redis(proposal: Proposal, installation: Installation, loaded: Loaded, unset
             f"list the name in {CACHE} in main.yml, as in `{CACHE}: [{undecided[0]}]`. Otherwise give the URL of your own server:"
         )
         proposal.obstacles.append(Obstacle(problem, set_command(undecided, undecided)))
-    given = installation.answers.variables.items()
-    has_server = names or undecided or any(REDIS_URL.match(value) or (value and REDIS_HOST.fullmatch(name)) for name, value in given)
-    if hosts := list(filter(REDIS_HOST.fullmatch, unset)):
+    has_server = (
+        names or undecided or any(REDIS_URL.match(value) or (value and REDIS_HOST.fullmatch(name)) for name, value in given.items())
+    )
+    if hosts := [name for name in unset if REDIS_HOST.fullmatch(name) and name not in urls]:
         proposal.unchecked.append(
             f"Redis: {listed(hosts)} names no server. Celery does not need it, but other code that connects with it will fail, because the "
             f"deployment's Redis requires a login. Make that code read REDIS_URL, or name a server of your own: {set_command(hosts)}"
         )
     elif uses_redis and not has_server:
         proposal.unchecked.append(
-            "Redis: the application uses it outside Celery, but init found no variable for a whole URL, which the deployment's login "
-            "requires. List that variable in celery_app_cache_url_variables, or give the application a server of your own."
+            "Redis: the application's imports or caches suggest a use outside Celery, but init found no variable for a whole URL, which "
+            "the deployment's login requires. List that variable in celery_app_cache_url_variables, or give the application your server."
         )
     return undecided
 
@@ -114,7 +123,10 @@ def _database(proposal: Proposal, installation: Installation, loaded: Loaded, un
     # Django has read all of them by now. Other applications may connect only in a task.
     names = [name for name in dict.fromkeys((*unset, *blank, *withheld)) if found.role(name)]
     names = [name for name in names if name in loaded.read or not report.is_django]
-    is_given = database.has_address(answers.variables)
+    names = [name for name in names if found.fits_form(name) or name in loaded.required]
+    is_given = database.has_address(answers.variables) or any(answers.variables.get(name) for name in found.addresses(found.learned))
+    if answers.is_lab:
+        proposal.obstacles += map(_fixed_address, _real_hosts(installation, loaded, is_given=is_given))
     has_url = any(found.role(name) == "url" for name in names)
     if report.database == "sqlite3" and (found.kind != "sqlite" or not has_url):
         proposal.undecided.append("Database: it is SQLite, which works on one host only.")
@@ -131,19 +143,34 @@ def _database(proposal: Proposal, installation: Installation, loaded: Loaded, un
     has_address = any(found.role(name) in ("url", "host") and (is_moved or name not in answers.stand_ins) for name in names)
     is_fixed = report.database not in ("", "sqlite3") and not has_address
     if is_fixed and (answers.is_lab or "." not in report.database_host) and (not names or report.database_host not in LOOPBACK):
-        problem = f"Django's settings fix the database's address as {report.database_host or 'a local socket'}."
-        proposal.obstacles.append(Obstacle(f"{problem} Make them read it from variables, such as DB_HOST or DATABASE_URL."))
-        # The address may be that of a real database.
-        proposal.settings.pop("celery_app_deploy_commands", None)
+        obstacle = _fixed_address(report.database_host or "a local socket")
+        if obstacle not in proposal.obstacles:
+            proposal.obstacles.append(obstacle)
     elif answers.is_lab and found.kind != "other" and not database.OTHER_ENGINE.search(report.database):
         _lab_database(proposal, found, names)
         if found.kind == "postgresql":
             _lab_extensions(proposal, installation, report.database)
     elif needed := [name for name in names if not has_url or found.role(name) == "url" or name in loaded.required]:
-        problem = "The application needs your database, which the playbooks do not install. Each deploy checks that the hosts can connect."
+        problem = "The application reads variables for a database, which the playbooks do not install. Each deploy tries to connect."
         proposal.obstacles.append(Obstacle(problem, set_command(needed)))
         return needed
     return []
+
+
+def _real_hosts(installation: Installation, loaded: Loaded, *, is_given: bool) -> list[str]:
+    """Return the hosts of the databases that a lab would reach, although the operator has not named them."""
+    databases = loaded.marked.databases
+    # The operator has given the main database, or is asked for it.
+    if is_given or (installation.database.kind == "other" and installation.database.addresses(loaded.read)):
+        main = connections.main_server(loaded.marked.main_databases)
+        databases = [one for one in databases if one != main]
+    hosts = {one.host for one in databases if is_real(one.host)}
+    return sorted(host for host in hosts if not connections.holders(host, installation.answers.variables))
+
+
+def _fixed_address(host: str) -> Obstacle:
+    problem = f"The application has a database at {host}, and init found no variable that changes this address."
+    return Obstacle(f"{problem} If there is none, make the application read one, such as DB_HOST or DATABASE_URL.")
 
 
 def _lab_database(proposal: Proposal, found: database.Database, names: list[str]) -> None:
@@ -168,7 +195,7 @@ def _lab_extensions(proposal: Proposal, installation: Installation, engine: str)
         if release in database.LAB_EXTENSIONS.get(name, ()):
             proposal.add("lab_postgresql_extensions", name)
         elif name not in (chosen.get("lab_postgresql_extensions") or ()):
-            problem = f"The application uses the PostgreSQL extension {name}, for which init knows no package in {release}."
+            problem = f"The packages or migrations suggest the PostgreSQL extension {name}, for which init knows no package in {release}."
             proposal.obstacles.append(Obstacle(f"{problem} If Debian has one, add the name to lab_postgresql_extensions in main.yml."))
 
 
@@ -182,11 +209,16 @@ def _others(proposal: Proposal, installation: Installation, loaded: Loaded, sett
         for name in missing:
             value = loaded.variables[name]
             # A sample file may name a real server.
-            proposal.put(PLAIN, name, escaped(importing.stand_in(value) if importing.is_address(name, value) else value))
+            proposal.put(PLAIN, name, escaped(importing.placeholder(name, value) if importing.is_address(name, value) else value))
         proposal.unchecked.append(f"Environment: the lab uses sample values or placeholders for {listed(missing)}.")
     elif missing:
         problem = f"The application does not start without {listed(missing)}. Set them, or repeat init with --env-file."
         proposal.obstacles.append(Obstacle(problem, set_command(missing)))
+    if not installation.answers.is_lab:
+        stand_ins = installation.answers.stand_ins
+        skipped = [name for name, value in stand_ins.items() if value and not importing.names_data_server(name, value)]
+        if skipped := [name for name in skipped if name not in (*settled, *missing)]:
+            proposal.unchecked.append(f"Environment: a lab had placeholders for these variables, which are now unset: {listed(skipped)}.")
     read = {*loaded.plain.unset, *installation.findings.variables} - {*settled, *missing, *proposal.variables(), SETTINGS}
     lacking = [name for name in read & installation.evidence.examples.keys() if not env_file.RESERVED.fullmatch(name)]
     if lacking and not loaded.plain.error:

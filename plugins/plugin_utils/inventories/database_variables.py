@@ -14,6 +14,14 @@ ROLES = {
     "engine": "ENGINE",
 }
 SUBJECT = r"(?!\w*(REDIS|MONGO|INFLUX|TEST|CELERY))(\w+_)?(DB|DATABASE|POSTGRES|POSTGRESQL|PG|PSQL|MYSQL|SQL|RDS)_?(A?SYNC_)?"
+#: The address of a lab's PostgreSQL, and the name of both its user and its database.
+LAB_HOST, LAB_PORT, LAB_ACCOUNT = "127.0.0.1", "5432", "lab"
+
+
+def prefix_of(name: str) -> str:
+    """Return a variable's name without the ending that says its role: SHOP_DB for SHOP_DB_HOST. Without such an ending, ''."""
+    found = re.fullmatch(rf"(\w+?)_*({'|'.join(ROLES.values())})(_A?SYNC)?", name)
+    return found[1] if found else ""
 
 
 def is_about_database(name: str) -> bool:

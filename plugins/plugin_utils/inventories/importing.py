@@ -2,55 +2,63 @@
 
 from __future__ import annotations
 
+import json
 import re
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
-from urllib.parse import urlsplit
 
 from ...module_utils.host.text import escaped_list
 from . import env_file
-from .database_variables import database_role
+from .addresses import PLACEHOLDER, SERVER_HOST, SERVER_URL, has_real_address, names_host, stand_in
+from .database_variables import LAB_ACCOUNT, LAB_HOST, LAB_PORT, database_role
 
-SERVER_URL = re.compile(
-    r"(?i)(postg|psql|pgsql|mysql|maria|mssql|oracle|mongo|cockroach|clickhouse|redis|valkey|amqp)[\w+]*://|.*\bdbname="
+WITHHELD = (
+    "Not imported, because a lab could change the data on the servers that they may name: {}. "
+    "To confirm that, run `celery-stack variables import --with-servers FILE`."
 )
-SERVER_HOST = re.compile(r"(\w+_)?(DB|DATABASE|POSTGRES|MYSQL|MONGO(DB)?|REDIS|RABBITMQ)_(\w+_)?(HOST|HOSTNAME|SERVER)(_\w+)?")
-#: The most names in a remark.
-LISTED = 16
-#: A lab uses this name in place of a real server's. It never resolves (RFC 6761).
-PLACEHOLDER = "placeholder.invalid"
 ENGINE = re.compile(r"[a-z_][a-z0-9_]*([.+][a-z0-9_]+)*")
 #: A Redis on the developer's machine or in a Compose project, which the hosts do not have.
 LOCAL_REDIS = re.compile(r"redis://([^/]*@)?(localhost|127\.0\.0\.1|redis)(:6379)?(/|$)")
 
 
-def names_server(name: str, value: str) -> bool:
-    """Return whether a variable is part of the address or the login of a database, a cache or a broker."""
+def names_data_server(name: str, value: str) -> bool:
+    """Return whether a variable is part of the address or the login of a well-known database, cache or broker, even a local one."""
     return bool(database_role(name) or SERVER_HOST.fullmatch(name) or SERVER_URL.match(value))
 
 
-def stand_in(address: str) -> str:
-    """Return a URL or a host for PLACEHOLDER. It takes only the scheme and the port from the address."""
-    found = re.match(r"[\w+]+://", address)
-    scheme = found[0] if found else ""
-    rest = address.removeprefix(scheme)
-    port = None
-    with suppress(ValueError):
-        parts = urlsplit(f"//{rest}")
-        # In a password with a slash, the digits before it would look like a port.
-        if rest.count("@") == parts.netloc.count("@"):
-            port = parts.port
-    # Clients such as Sentry's reject a URL without a login.
-    login = "lab@" if "@" in rest else ""
-    server = f"{PLACEHOLDER}:{port}" if port else PLACEHOLDER
-    # This path is valid as the name of a database, and as the number of a database or a project.
-    path = "/0" if scheme and "/" in rest else ""
-    return f"{scheme}{login}{server}{path}"
+def names_server(name: str, value: str) -> bool:
+    """Return whether a variable belongs to one environment's servers, so that a lab must not take it."""
+    return names_data_server(name, value) or has_real_address(name, value)
+
+
+def lab_database_variables(variables: Mapping[str, object], password: object) -> list[str]:
+    """Return the variables that point to a lab's PostgreSQL. The values and `lab_postgresql_password` are as in the inventory's files."""
+    if not password or not isinstance(password, str):
+        return []
+    parts = (LAB_HOST, LAB_PORT, f"{LAB_HOST}:{LAB_PORT}", LAB_ACCOUNT)
+    texts = {name: str(value) for name, value in variables.items() if isinstance(value, str | int)}
+    return [name for name, text in texts.items() if text in parts or password in text or "lab_postgresql_password" in text]
 
 
 def is_address(name: str, value: str) -> bool:
-    """Return whether a variable has the host or the URL of a database, a cache or a broker."""
-    return bool(SERVER_URL.match(value) and "://" in value) or bool(SERVER_HOST.fullmatch(name) or database_role(name) == "host")
+    """Return whether a variable has the host or the URL of a server."""
+    is_url = SERVER_URL.match(value) and "://" in value
+    return bool(is_url or SERVER_HOST.fullmatch(name) or database_role(name) == "host" or has_real_address(name, value))
+
+
+def placeholder(name: str, value: str) -> str:
+    """Return the `stand_in` for an address. A JSON list or object stays one, because the application parses it."""
+    with suppress(ValueError):
+        parsed = json.loads(value)
+        if isinstance(parsed, list):
+            return json.dumps([placeholder(name, str(item)) for item in parsed[:1]])
+        if isinstance(parsed, dict):
+            return "{}"
+    # Under any other name, `shop:4711` may be a login, and its digits a password.
+    if "://" in value or names_host(name):
+        return stand_in(value)
+    return PLACEHOLDER
 
 
 def stand_ins(variables: dict[str, str]) -> dict[str, str]:
@@ -60,7 +68,7 @@ def stand_ins(variables: dict[str, str]) -> dict[str, str]:
         if env_file.RESERVED.fullmatch(name):
             continue
         if is_address(name, value):
-            found[name] = stand_in(value)
+            found[name] = placeholder(name, value)
         elif database_role(name) == "engine" and ENGINE.fullmatch(value):
             found[name] = value
         else:
@@ -68,8 +76,11 @@ def stand_ins(variables: dict[str, str]) -> dict[str, str]:
     return found
 
 
-def read(path: Path, *, with_servers: bool) -> tuple[dict[str, str], list[str]]:
-    """Return the variables to import, and remarks that name the others. Raises EditError."""
+def read(path: Path, *, with_servers: bool, supplied: Collection[str] = ()) -> tuple[dict[str, str], list[str]]:
+    """Return the variables to import, and remarks that name the others. Raises EditError.
+
+    Without `with_servers`, the addresses of servers are skipped, and so are the `supplied` variables of a lab's own database.
+    """
     remarks: list[str] = []
     variables = env_file.read(path, warn=remarks.append)
     skipped = {
@@ -77,13 +88,10 @@ def read(path: Path, *, with_servers: bool) -> tuple[dict[str, str], list[str]]:
         "Not imported, because they name a Redis for development: {}. See celery_app_cache_url_variables.": (
             name for name, value in variables.items() if LOCAL_REDIS.match(value)
         ),
-        "Not imported, because a lab would migrate and change the data on these servers: {}. "
-        "To confirm that, run `celery-stack variables import --with-servers FILE`.": (
-            name for name, value in variables.items() if not with_servers and names_server(name, value)
-        ),
+        WITHHELD: (name for name, value in variables.items() if not with_servers and (name in supplied or names_server(name, value))),
     }
     taken = dict(variables)
     for remark, names in skipped.items():
         if dropped := [name for name in names if taken.pop(name, None) is not None]:
-            remarks.append(remark.format(escaped_list(sorted(dropped), LISTED)))
+            remarks.append(remark.format(escaped_list(sorted(dropped), len(dropped))))
     return taken, remarks

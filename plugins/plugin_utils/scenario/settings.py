@@ -11,9 +11,9 @@ from typing import Any
 from .. import paths
 from ..application.sources import application_source
 from ..inspection import database
+from ..inventories.addresses import PLACEHOLDER
 from ..inventories.application_environment import PLAIN, SECRET, URL_LISTS
 from ..inventories.database_variables import database_role
-from ..inventories.importing import PLACEHOLDER
 from ..inventories.inventory_sources import text_of
 from ..inventories.yaml_values import Encrypted
 from ..variable_names import PREFIX, all_options, has_alias

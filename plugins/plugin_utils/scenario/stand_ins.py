@@ -9,33 +9,13 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from ..inventories.addresses import ADDRESS_NAME, ADDRESSES, HOST_NAME, IPV4, KEEPS_IPV4, LOCAL, PLACEHOLDER, URL_NAME, stand_in
 from ..inventories.env_file import ORDINARY_VALUE
-from ..inventories.importing import PLACEHOLDER, SERVER_HOST, stand_in
 
-URL_NAME = re.compile(r"(?i)(.*_)?(url|uri|dsn|webhook|endpoint|proxy)s?")
-HOST_NAME = re.compile(rf"(?i)(.*_|pg)?(host|hostname)s?|{SERVER_HOST.pattern}")
-ADDRESS_NAME = re.compile(rf"{HOST_NAME.pattern}|(.*_)?(server|addr|address|addresse|fqdn|relay|relayhost|broker|node|peer)s?")
 #: Lookups other than these may ask a secret store, or read the environment of a CI job.
 LOOKUP = re.compile(r"""\b(lookup|query|q)\(\s*(?!["'](ansible\.builtin\.)?(file|fileglob|template|vars|dict|items|first_found)["'])""")
 #: Templates that take an address from the inventory or from facts, which describe the lab.
 FROM_INVENTORY = re.compile(r"\{\{.*\b(groups|hostvars|inventory_hostname|ansible_\w+|site_internal_address)\b")
-LOCAL = re.compile(r"(.*@)?(localhost|127(\.\d+){3}|0\.0\.0\.0|\[?::1?\]?|\*)(:[^:@]+)?")
-_DOMAIN = r"(?:[A-Za-z0-9-]+\.)+[A-Za-z][A-Za-z0-9-]+"
-#: In each pattern, the group `at` is an address.
-ADDRESSES = tuple(
-    map(
-        re.compile,
-        (
-            r"(?<!unix)(?<!file)://(?P<at>(?:\{\{.*?\}\}|[^\s/'\"?#])+)",
-            rf"\bgit@(?P<at>{_DOMAIN}):",
-            rf"(?<![\w./@-])(?P<at>{_DOMAIN}):\d{{2,5}}(?![\w.])",
-            rf"(?i)(?:host|hostname|server)[\"']?\s*[=: ]\s*[\"']?(?P<at>{_DOMAIN})(?![\w(])",
-        ),
-    )
-)
-#: It does not match networks, which only admit connections.
-IPV4 = re.compile(r"(?<![\w.])(?<!==)(?P<at>(?:\d{1,3}\.){3}\d{1,3})(?![\w.]|/\d)")
-KEEPS_IPV4 = re.compile(r"(?i)from|firewall_extra_rules|(.*_)?version")
 
 
 @dataclass(frozen=True)

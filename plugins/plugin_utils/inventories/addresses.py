@@ -1,0 +1,113 @@
+"""Recognises the addresses of servers in variables, by their form and by a name that says so."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from contextlib import suppress
+from urllib.parse import urlsplit
+
+from .env_file import KNOWN_SETTING, NUMBER, ORDINARY_VALUE
+
+#: A lab uses this name in place of a real server's. It never resolves (RFC 6761).
+PLACEHOLDER = "placeholder.invalid"
+#: The URLs and the host variables of well-known databases, caches and brokers. A lab's guard does not depend on these lists.
+SERVER_URL = re.compile(
+    r"(?i)(postg|psql|pgsql|mysql|maria|mssql|oracle|mongo|cockroach|clickhouse|redis|valkey|amqp)[\w+]*://|.*\bdbname="
+)
+SERVER_HOST = re.compile(r"(\w+_)?(DB|DATABASE|POSTGRES|MYSQL|MONGO(DB)?|REDIS|RABBITMQ)_(\w+_)?(HOST|HOSTNAME|SERVER)(_\w+)?")
+URL_NAME = re.compile(r"(?i)(.*_)?(url|uri|dsn|webhook|endpoint|proxy)s?")
+HOST_NAME = re.compile(rf"(?i)(.*_|pg)?(host|hostname)s?|{SERVER_HOST.pattern}")
+ADDRESS_NAME = re.compile(rf"{HOST_NAME.pattern}|(.*_)?(server|addr|address|addresse|fqdn|relay|relayhost|broker|node|peer)s?")
+LOCAL = re.compile(r"(.*@)?(localhost|127(\.\d+){3}|0\.0\.0\.0|\[?::1?\]?|\*)(:[^:@]+)?")
+_DOMAIN = r"(?:[A-Za-z0-9-]+\.)+[A-Za-z][A-Za-z0-9-]+"
+#: In each pattern, the group `at` is an address.
+ADDRESSES = tuple(
+    map(
+        re.compile,
+        (
+            r"(?<!unix)(?<!file)://(?P<at>(?:\{\{.*?\}\}|[^\s/'\"?#])+)",
+            rf"\bgit@(?P<at>{_DOMAIN}):",
+            rf"(?<![\w./@-])(?P<at>{_DOMAIN}):\d{{2,5}}(?![\w.])",
+            rf"(?i)(?:host|hostname|server)[\"']?\s*[=: ]\s*[\"']?(?P<at>{_DOMAIN})(?![\w(])",
+        ),
+    )
+)
+#: It does not match networks, which only admit connections.
+IPV4 = re.compile(r"(?<![\w.])(?<!==)(?P<at>(?:\d{1,3}\.){3}\d{1,3})(?![\w.]|/\d)")
+KEEPS_IPV4 = re.compile(r"(?i)from|firewall_extra_rules|(.*_)?version")
+#: The host in a value whose variable has any name: `db:5432`, and a connection string such as `Server=db;` or `Data Source=db`.
+PLAIN_ADDRESSES = (
+    re.compile(r"(?:^|[,\s@])(?P<at>[A-Za-z][\w-]*):\d{4,5}(?=$|[,/\s])"),
+    re.compile(r"(?i)(?:^|[\s;?&])(?:host|hostaddr|server|data source) ?= ?(?P<at>[^\s;&/]+)"),
+    re.compile(r"\[(?P<at>[0-9A-Fa-f]*:[0-9A-Fa-f:]+)\]:\d"),
+)
+#: Such a word also counts inside a name, as in DBHOST or SERVER_READ, if the value is a domain.
+HOST_WORD = re.compile(r"(?i)host|server|addr")
+#: Names of hosts, with their ports, in a plain list or in JSON. Mail addresses and paths do not match.
+HOST_LIST = re.compile(r"""[\w\s.:,"'\[\]-]+""")
+
+
+def is_local(address: str) -> bool:
+    """Return whether an address, with or without a login and a port, is the machine's own."""
+    return bool(LOCAL.fullmatch(address))
+
+
+def is_real(address: str) -> bool:
+    """Return whether an address could lead out of a lab."""
+    host = address.rpartition("@")[2]
+    return bool(host) and not host.startswith("/") and not is_local(address) and host.partition(":")[0] != PLACEHOLDER
+
+
+def names_host(name: str) -> bool:
+    """Return whether a variable's name says that its value is a host, whatever the server is for."""
+    # Django's ALLOWED_HOSTS, for example, only admits requests.
+    return bool(ADDRESS_NAME.fullmatch(re.sub(r"_?\d+$", "", name))) and not KNOWN_SETTING.fullmatch(name)
+
+
+def has_real_address(name: str, value: str) -> bool:
+    """Return whether a variable has the address of another machine. A bare host name counts only if the variable's name says so."""
+    if ORDINARY_VALUE.fullmatch(value) or NUMBER.fullmatch(value) or KNOWN_SETTING.fullmatch(name):
+        return False
+    patterns = [*ADDRESSES, *PLAIN_ADDRESSES]
+    if not KEEPS_IPV4.fullmatch(name):
+        patterns.append(IPV4)
+    found = [match["at"] for pattern in patterns for match in pattern.finditer(value)]
+    if _is_ipv6(value):
+        found.append(value)
+    if HOST_LIST.fullmatch(value):
+        hosts = re.findall(r"[\w.:-]+", value)
+        if names_host(name):
+            found += hosts
+        elif HOST_WORD.search(name) or URL_NAME.fullmatch(name):
+            found += [host for host in hosts if re.fullmatch(rf"{_DOMAIN}(:\d+)?", host)]
+    return any(map(is_real, found))
+
+
+def _is_ipv6(value: str) -> bool:
+    with suppress(ValueError):
+        return bool(ipaddress.IPv6Address(value))
+    return False
+
+
+def stand_in(address: str) -> str:
+    """Return a URL or a host for PLACEHOLDER. It takes only the scheme and the port from the address."""
+    found = re.match(r"[\w+]+://", address)
+    scheme = found[0] if found else ""
+    # Of a list, the first URL stands for all.
+    rest = re.split(r"[,\s][\w+]+://", address.removeprefix(scheme))[0]
+    port = None
+    with suppress(ValueError):
+        parts = urlsplit(f"//{rest}")
+        # In a password with a slash, the digits before it would look like a port.
+        if rest.count("@") == parts.netloc.count("@"):
+            port = parts.port
+    # Clients such as Sentry's reject a URL without a login.
+    login = "lab@" if "@" in rest else ""
+    server = f"{PLACEHOLDER}:{port}" if port else PLACEHOLDER
+    # This path is valid as the name of a database, and as the number of a database or a project.
+    path = "/0" if scheme and "/" in rest else ""
+    # Django requires the final slash of settings such as MEDIA_URL.
+    if scheme and rest.endswith("/"):
+        path = "/"
+    return f"{scheme}{login}{server}{path}"

@@ -1,0 +1,79 @@
+"""The variables that a lab does not import."""
+
+import pytest
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories import importing
+
+from support.build_site import write
+
+
+def imported(folder, line, **options):
+    write(folder, {".env": line})
+    return importing.read(folder / ".env", **{"with_servers": False} | options)
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "SHOP_DBMS_HOST=production",
+        "shop_dbms_hostname=db.invalid",
+        "SHOPDBHOST=db.invalid",
+        "LEDGER_HOST_READ=db.invalid",
+        "LEDGER_SERVER_2=db",
+        "LEDGER_ADDR=db",
+        "SEARCH_HOSTS=localhost,es.invalid",
+        "LEDGER_ENDPOINT=db.invalid",
+        "LEDGER=db.invalid:5432",
+        "LEDGER=db:5432",
+        "LEDGER=shop:hunter2@db:1521/shop",
+        "LEDGER=192.0.2.7",
+        "LEDGER=2001:db8::7",
+        "LEDGER=[2001:db8::7]:5432",
+        "LEDGER=snowflake://shop:hunter2@account/shop",
+        "LEDGER=jdbc:postgresql://db/shop",
+        "LEDGER=host=db user=shop password=hunter2",
+        "LEDGER=Driver={ODBC};Server=db;Pwd=hunter2",
+        "SEARCH=https://es.invalid",
+    ],
+)
+def test_address_is_withheld_whatever_its_subject(tmp_path, line):
+    name, _, value = line.partition("=")
+
+    taken, (remark,) = imported(tmp_path, line)
+
+    assert (taken, name in remark) == ({}, True)
+    assert "placeholder.invalid" in importing.stand_ins({name: value})[name]
+    assert "hunter2" not in importing.stand_ins({name: value})[name]
+    assert imported(tmp_path, line, with_servers=True) == ({name: value}, [])
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "DJANGO_ALLOWED_HOSTS=shop.invalid,192.0.2.7",
+        "USE_X_FORWARDED_HOST=true",
+        "SERVER_EMAIL=shop@shop.invalid",
+        "FROM_ADDRESS=shop@shop.invalid",
+        "BIND_HOST=0.0.0.0",
+        "SITE_URL=http://localhost:8000",
+        "STATIC_URL=/static/",
+        "APP_SETTINGS=shop.settings.production",
+        "APP_VERSION=1.2.3.4",
+        "FIRST_RUN=06:30",
+        "STORE=sqlite:///shop.db",
+    ],
+)
+def test_other_value_is_imported(tmp_path, line):
+    assert imported(tmp_path, line) == (dict([line.split("=")]), [])
+
+
+@pytest.mark.parametrize(
+    ("value", "expected"),
+    [
+        ('["https://a.invalid", "https://b.invalid"]', '["https://placeholder.invalid"]'),
+        ("https://a.invalid,https://b.invalid", "https://placeholder.invalid"),
+        ('{"url": "https://a.invalid", "key": "hunter2"}', "{}"),
+        ("https://a.invalid/media/", "https://placeholder.invalid/"),
+    ],
+)
+def test_placeholder_keeps_the_form(value, expected):
+    assert importing.stand_ins({"ORIGINS": value}) == {"ORIGINS": expected}
