@@ -4,6 +4,7 @@ import pytest
 import yaml
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.load_errors import load_advice
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import (
+    connections,
     database,
     evidence,
     hosts_file,
@@ -115,3 +116,10 @@ def test_login_that_the_labs_database_would_refuse_is_an_obstacle(host, password
     obstacles = rehearsal.lab_login_obstacles(report, "right")
 
     assert ["do not have the password of" in obstacle.text for obstacle in obstacles] == [True] * is_refused
+
+
+@pytest.mark.parametrize(("inspected", "count"), [("127.0.0.1", 1), ("db.invalid", 0)])
+def test_real_database_that_only_the_written_inventory_has_is_an_obstacle(inspected, count):
+    reports = [loading.Report(databases=[connections.Connection("postgresql", host)]) for host in ("db.invalid", inspected)]
+
+    assert len(rehearsal.real_database_obstacles(*reports)) == count

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from .. import paths
+from ..inventories.addresses import is_real
 from ..inventories.password_pipes import serve
 from ..syntax.containers import compose_settings
 from .database import LOOPBACK, lab_login
@@ -77,6 +78,8 @@ def rehearse(
     _files(proposal, installation, loaded, report, variables, inputs["build_commands"])
     if inputs["lab_password"]:
         proposal.obstacles += lab_login_obstacles(report, str(inputs["lab_password"]))
+    if installation.answers.is_lab:
+        proposal.obstacles += real_database_obstacles(report, loaded.marked)
     variables |= compose_settings(settings)
     options = [option for option in inputs["options"] if option not in ("", "--broker", "--database")]
     program = ("-P", str(PROBE)) if loaded.marked.sent else ("-m", "celery_platform.cli")
@@ -100,6 +103,15 @@ def lab_login_obstacles(report: Report, password: str) -> list[Obstacle]:
         return []
     advice = 'Set the variables for that in main.yml: the name and the user are `lab`, and the password is "{{ lab_postgresql_password }}".'
     return [Obstacle(f"Django's settings do not have the {listed(wrong)} of the lab's database. {advice}")]
+
+
+def real_database_obstacles(report: Report, inspected: Report) -> list[Obstacle]:
+    """Return an obstacle if a lab's inventory leads to a real database that the application did not have when it was `inspected`."""
+    hosts = {one.host for one in report.databases if is_real(one.host)} - {one.host for one in inspected.databases}
+    if not hosts:
+        return []
+    problem = f"With the inventory's variables, the application has a database at {listed(hosts)}, which the lab does not supply."
+    return [Obstacle(f"{problem} Restore the database's variables in main.yml, which `{INIT} --check` lists.")]
 
 
 def _files(
