@@ -358,6 +358,7 @@ def test_failed_compilation_names_the_settings_but_no_command(tmp_path):
     _, output = init(shop, *LAB)
 
     assert (advice(output), "pyyaml" in output.lower(), "celery_app_build_packages" in output) == ([], True, True), output
+    assert "pip failed too" in output
 
 
 @pytest.mark.slow

@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import subprocess
+import textwrap
 from collections.abc import Collection
 from dataclasses import replace
 from pathlib import Path
@@ -144,7 +145,9 @@ def build(installation: Installation, lines: list[Line], *, locked: bool) -> Tri
         try:
             return attempt("")
         except BuildError as second:
-            error.add_note(f"pip failed too:\n{first_error(str(second))}")
+            # pip lists every published version on one line.
+            shown = [textwrap.shorten(line, 300) for line in first_error(str(second)).splitlines()]
+            error.add_note("\n".join(["pip failed too:", *shown]))
         raise
 
 
