@@ -127,7 +127,9 @@ def test_import_leaves_only_harmless_values_in_the_inventory(stack, tmp_path):
     private = {"BUCKET": "shop-uploads", "SITE": "https://shop.example.org/"}
     harmless = {"DEBUG": "false", "PORT": "8000", "TZ": "Europe/Paris"}
 
-    stack("variables import -", stdin="".join(f'{name}="{value}"\n' for name, value in (secrets | private | harmless).items()))
+    stack(
+        "variables import --with-servers -", stdin="".join(f'{name}="{value}"\n' for name, value in (secrets | private | harmless).items())
+    )
 
     listed = json.loads(stack("variables --json"))
     assert listed.items() >= (dict.fromkeys(secrets, "(secret)") | dict.fromkeys(private, "(in the vault)") | harmless).items()
