@@ -154,6 +154,22 @@ def test_printed_commands_remove_the_obstacles_and_keep_edits_and_workers(tmp_pa
     assert settings["celery_worker_list"] == expected
 
 
+@pytest.mark.slow
+@has_debians_python
+def test_repeated_import_never_gives_a_lab_the_real_database(tmp_path):
+    url = "f\"postgresql+pg8000://lab:{os.environ['PHRASE']}@{os.environ['PRIMARY']}/lab\""
+    source = f"import os, sqlalchemy\nengine = sqlalchemy.create_engine({url})\n{APPLICATION}"
+    files = {"requirements.txt": "celery==5.7.0\nSQLAlchemy==2.0.44\npg8000==1.31.2\n", ".env": "PRIMARY=live.invalid\nPHRASE=hunter2\n"}
+    write(tmp_path, files | {"shop.py": source})
+
+    for _ in range(2):
+        _, output = init(tmp_path, *LAB, "--env-file=.env")
+
+        assert ("Ready to deploy" in output, "may name: PHRASE, PRIMARY" in " ".join(output.split())) == (True, True), output
+        written = str(contents(tmp_path / "celery-stack"))
+        assert ("PRIMARY: 127.0.0.1" in written, "live.invalid" in written, "hunter2" in written) == (True, False, False)
+
+
 @pytest.mark.parametrize("workers", ["", *slow_cases("app2")])
 def test_rehearsal_reads_a_beat_host_only_if_there_is_no_worker_host(tmp_path, workers):
     hosts = f"[redis]\napp1\n[celery_beat]\napp1\n[celery_worker]\n{workers}\n"
@@ -398,18 +414,3 @@ def test_standalone_python_comes_from_the_inventorys_archive(tmp_path, monkeypat
     assert "uv cannot provide one" not in report(hashlib.sha256(archive.read_bytes()).hexdigest())
     assert "Hash mismatch" in report("f" * 64)
     assert not list(tmp_path.glob("managed/cpython*"))
-
-
-@has_debians_python
-def test_repeated_import_never_gives_a_lab_the_real_database(tmp_path):
-    url = "f\"postgresql+pg8000://lab:{os.environ['PHRASE']}@{os.environ['PRIMARY']}/lab\""
-    source = f"import os, sqlalchemy\nengine = sqlalchemy.create_engine({url})\n{APPLICATION}"
-    files = {"requirements.txt": "celery==5.7.0\nSQLAlchemy==2.0.44\npg8000==1.31.2\n", ".env": "PRIMARY=live.invalid\nPHRASE=hunter2\n"}
-    write(tmp_path, files | {"shop.py": source})
-
-    for _ in range(2):
-        _, output = init(tmp_path, *LAB, "--env-file=.env")
-
-        assert ("Ready to deploy" in output, "may name: PHRASE, PRIMARY" in " ".join(output.split())) == (True, True), output
-        written = str(contents(tmp_path / "celery-stack"))
-        assert ("PRIMARY: 127.0.0.1" in written, "live.invalid" in written, "hunter2" in written) == (True, False, False)

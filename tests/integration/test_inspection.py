@@ -388,6 +388,7 @@ def test_failure_is_reported_without_placeholders(tmp_path):
 
     assert obstacle.text.splitlines()[1:3] == ["KeyError: 'EMAIL_URL'", f"shop.py:6: {lines[1]}"]
     assert "the last one first: EMAIL_URL, SERVER_EMAIL\n" in obstacle.text
+    assert "placeholders for EMAIL_URL: RuntimeError: Invalid email schema\n" in obstacle.text
     assert obstacle.command == ""
 
 

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from ...module_utils.builds.requirements_file import without_logins
+from ...module_utils.host.text import one_line
 from ..inventories import env_file, importing
 from ..inventories.addresses import has_real_address, is_real
 from ..inventories.database_variables import database_role
@@ -27,6 +28,7 @@ from .connections import Connection
 from .database import LOOPBACK, has_address
 from .entry_points import has_own_settings, settings_modules
 from .installation import Installation
+from .questions import listed
 from .search import Candidate
 from .workers import shared_variables
 
@@ -57,6 +59,8 @@ class Report:
     error: str = ""
     #: The last line of the application's own code in the traceback, with its file.
     place: str = ""
+    #: The error of a further trial with placeholders, which often names the values that are allowed.
+    rejection: str = ""
     #: The parts that the probe could not read, each with its exception.
     gaps: list[str] = field(default_factory=list)
     #: The missing variables that the application asked for, the last one first.
@@ -300,17 +304,21 @@ def _required(
                 break
         else:
             break
+    rejection = ""
     if report.error:
+        tried, error = set(values), report.error
         # The inventory gets no placeholder that has not worked, so the error must be the one without them.
         kept = {*known, *installation.database.addresses(values), *filter(installation.answers.stand_ins.get, values)}
         values = {name: value for name, value in values.items() if name in kept or any(is_supplied(name) for is_supplied in SUPPLIED)}
         report = probe(values)
+        if report.error and report.error != error:
+            rejection = f"A trial with placeholders for {listed(tried - values.keys())}: {one_line(error)}"
     # An unnecessary variable would replace the application's default.
     for name in [name for name in values if name not in known]:
         without = {other: value for other, value in values.items() if other != name}
         if (attempt := probe(without)).failure == report.failure:
             values, report = without, attempt
-    return values, report
+    return values, replace(report, rejection=rejection)
 
 
 def _placeholders(installation: Installation) -> dict[str, str]:

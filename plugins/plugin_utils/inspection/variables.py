@@ -240,7 +240,8 @@ def failure_evidence(installation: Installation, loaded: Loaded) -> str:
         "Variables of the command that must come from --env-file or `celery-stack variables set`": listed(withheld),
         "Variables from the command and the source": listed(f"{name}={value}" for name, value in loaded.production.items()),
     }
-    return "\n".join([loaded.plain.failure, *(f"{label}: {text}" for label, text in lines.items() if text)])
+    facts = [f"{label}: {text}" for label, text in lines.items() if text]
+    return "\n".join(filter(None, [loaded.plain.failure, *facts, loaded.plain.rejection]))
 
 
 def write_refusal(detail: str) -> Obstacle:
