@@ -127,7 +127,9 @@ def test_import_leaves_only_harmless_values_in_the_inventory(stack, tmp_path):
     private = {"BUCKET": "shop-uploads", "SITE": "https://shop.example.org/"}
     harmless = {"DEBUG": "false", "PORT": "8000", "TZ": "Europe/Paris"}
 
-    stack("variables import -", stdin="".join(f'{name}="{value}"\n' for name, value in (secrets | private | harmless).items()))
+    stack(
+        "variables import --with-servers -", stdin="".join(f'{name}="{value}"\n' for name, value in (secrets | private | harmless).items())
+    )
 
     listed = json.loads(stack("variables --json"))
     assert listed.items() >= (dict.fromkeys(secrets, "(secret)") | dict.fromkeys(private, "(in the vault)") | harmless).items()
@@ -158,3 +160,13 @@ def test_lab_that_imports_secrets_has_no_beat_until_it_is_asked_for(stack, tmp_p
     hosts.write_text(re.sub(r"# (?!With)", "", hosts.read_text()))
     stack("variables import .env")
     assert yaml.safe_load(hosts.read_text())["all"]["children"]["celery_beat"] == {"hosts": {"one": None}}
+
+
+def test_import_keeps_the_variables_of_the_labs_database(stack, tmp_path):
+    settings = 'lab_postgresql_password: "{{ vault_other }}"\ncelery_app_environment: {PRIMARY: 127.0.0.1, REGION: us}\n'
+    settings += 'celery_app_secret_environment: {PRIMARY_KEY: "{{ vault_other }}"}\ncelery_app_name: shop\n'
+    write(tmp_path, {"shop/group_vars/all/main.yml": settings})
+
+    assert "PRIMARY, PRIMARY_KEY. To confirm" in stack("variables import -", stdin="PRIMARY=db.invalid\nPRIMARY_KEY=hunter2\nREGION=eu")
+
+    assert json.loads(stack("variables --json")) == {"PRIMARY": "127.0.0.1", "PRIMARY_KEY": "(secret)", "REGION": "eu"}

@@ -4,6 +4,7 @@ import pytest
 import yaml
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.load_errors import load_advice
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import (
+    connections,
     database,
     evidence,
     hosts_file,
@@ -96,7 +97,9 @@ def test_advice_for_requirements_in_keeps_the_private_index(tmp_path):
         ("DATABASE_URL", "mssql://db;PWD=ab/Zq7Vw9", "mssql://placeholder.invalid/0"),
         ("REDIS_HOST", "cache:6380,password=ab/Zq7Vw9", "placeholder.invalid"),
         ("REDIS_HOST", "cache:6380", "placeholder.invalid:6380"),
-        ("DB_ENGINE", "snowflake://shop:Zq7Vw9@account", ""),
+        ("DB_ENGINE", "snowflake://shop:Zq7Vw9@account", "snowflake://lab@placeholder.invalid"),
+        ("DB_ENGINE", "shop:Zq7Vw9", ""),
+        ("BASIC_LOGIN", "shop:4711", "placeholder.invalid"),
         ("DB_ENGINE", "django.db.backends.postgresql", "django.db.backends.postgresql"),
     ],
 )
@@ -113,3 +116,10 @@ def test_login_that_the_labs_database_would_refuse_is_an_obstacle(host, password
     obstacles = rehearsal.lab_login_obstacles(report, "right")
 
     assert ["do not have the password of" in obstacle.text for obstacle in obstacles] == [True] * is_refused
+
+
+@pytest.mark.parametrize(("inspected", "count"), [("127.0.0.1", 1), ("db.invalid", 0)])
+def test_real_database_that_only_the_written_inventory_has_is_an_obstacle(inspected, count):
+    reports = [loading.Report(databases=[connections.Connection("postgresql", host)]) for host in ("db.invalid", inspected)]
+
+    assert len(rehearsal.real_database_obstacles(*reports)) == count

@@ -44,7 +44,7 @@ from ...module_utils.sources.selection import ALWAYS_EXCLUDED, chosen_files, is_
 from ...module_utils.sources.version import version_file
 from ..application.sources import FRAGMENT, application_source, requirements_in
 from ..project_files import project_path
-from . import entry_points, manifests, native, trial_build, upgrades
+from . import entry_points, manifests, native, omissions, trial_build, upgrades
 from .database import Database
 from .evidence import Evidence
 from .evidence import read as read_evidence
@@ -60,10 +60,6 @@ OTHER_PYTHONS = ("3.12", "3.14", "3.15")
 DECLARATIONS = ("pyproject.toml", "setup.py")
 SANDBOX_WRITABLE = ("/dev", "/proc/self", "/tmp", "/var/tmp", "/var/lib/celery", "/var/log/celery")  # noqa: S108
 STATE_DIRECTORY = re.compile(r"/var/lib/celery/[\w-]+")
-BUILD_SETTINGS = (
-    "If a package is compiled and lacks a library or a program, install Debian's package for that on this machine, and list it in "
-    "celery_app_build_packages. Otherwise check the pins, the Python version (--python) and celery_app_build_environment."
-)
 SSH_USER = re.compile(r"(git\+)?ssh://[\w.-]+@")
 
 
@@ -114,6 +110,10 @@ class Installation:
     #: The paths in the source that any attempt to load it has written to.
     written: list[str] = field(default_factory=list)
     undecided: list[str] = field(default_factory=list)
+    #: Remarks on the declared dependencies that are not installed.
+    omitted: list[str] = field(default_factory=list)
+    #: The imported variables that loading the application has shown to belong to a database, so that a lab must not take them.
+    withheld: list[str] = field(default_factory=list)
     answers: Answers = field(default_factory=Answers)
     evidence: Evidence = field(default_factory=Evidence)
     #: Candidates in other projects of the repository, which are not installed.
@@ -128,6 +128,15 @@ class Installation:
     def candidates(self) -> list[Candidate]:
         """The possible entry points, the most likely first."""
         return entry_points.candidates(self.files, self.directory, self.findings, self.evidence, self.answers)
+
+    def withhold(self, name: str, stand_in: str = "") -> None:
+        """Take back the import of a variable, or the value that the workers' commands give it."""
+        self.answers.stand_ins[name] = stand_in
+        if name in self.answers.imported and self.answers.variables.pop(name, None) is not None:
+            self.withheld.append(name)
+        for command in self.evidence.commands:
+            if command.variables.pop(name, None) is not None:
+                command.withheld.append(name)
 
     def import_path(self, candidate: Candidate) -> list[Path]:
         """Return the directories that must be added to the import path for a candidate."""
@@ -242,7 +251,9 @@ class Installation:
     def database(self) -> Database:
         """The application's database. Read it after the installation."""
         examples = self.findings.variables | self.evidence.examples | self.evidence.samples | self.answers.stand_ins
-        return Database(self.packages, self.findings.imports, examples, self.answers.stand_ins)
+        found = Database(self.packages, self.findings.imports, examples, self.answers.stand_ins)
+        found.form[:] = found.addresses([*self.answers.stand_ins, *(name for name, value in self.answers.variables.items() if value)])
+        return found
 
     def uv(self, *arguments: str, inherited: Mapping[str, str] = os.environ) -> str:
         """Run uv with pip's indexes. Return its error, or '' if it succeeds."""
@@ -338,10 +349,7 @@ class Installation:
         try:
             release = trial_build.build(self, lines, locked=locked)
         except BuildError as error:
-            parts = ["The dependencies cannot be installed on this machine:", first_error(str(error)), BUILD_SETTINGS]
-            if needed := native.debian_packages(self.packages).get("celery_app_build_packages"):
-                parts.append(f"The pins are known to need these Debian packages for their build: {' '.join(needed)}")
-            self.failure = Obstacle("\n".join(parts))
+            self.failure = Obstacle(trial_build.failure_text(error, self.packages))
             return
         self.build_error = first_error(release.source_error)
         self.undecided += [f"Build: {warning}" for warning in release.warnings]
@@ -511,6 +519,7 @@ def _declared(found: Installation, manifest: manifests.Manifest) -> list[Line]:
         selection = (parts["extras"], parts["groups"], found.undecided.append, manifest.member)
         lines = required(manifest.directory / own, manifest.directory, *selection, found.answers.build_variables)
     found.lock_settings = {f"celery_app_lock_{name}": value for name, value in {**parts, "member": manifest.member}.items() if value}
+    found.omitted = [*omissions.parts(manifest, parts), *omissions.requirements_files(manifest, found.source_files, lines)]
     if own not in lock_file.TOOLS:
         module = manifest.directory / found.candidates[0].file.parent.relative_to(found.directory)
         manifests.check_sources(manifest, module, {line.name for line in lines if line.requirement and not line.requirement.url})
