@@ -234,9 +234,13 @@ class _CheckedRequest(Request):
 
 
 @control_command(name=LOAD_COMMAND, visible=False)  # type: ignore[untyped-decorator]
-def load_revokes(worker: Any) -> dict[str, str]:
+def load_revokes(worker: Any, only_new: bool = False) -> dict[str, str]:
     """Read the revokes that were copied into the store. A broadcast of old revokes would overwrite the states of their tasks."""
-    return {"ok": f"{len(worker.consumer.revokes.load(worker.consumer, READ_WAIT))} revokes loaded"}
+    copies = worker.consumer.revokes
+    if only_new and isinstance(copies.store, RedisRevokes):
+        copies.learn(copies.store.read_new())
+        return {"ok": "new revokes loaded"}
+    return {"ok": f"{len(copies.load(worker.consumer, READ_WAIT))} revokes loaded"}
 
 
 def install(app: Celery, settings: Settings) -> None:

@@ -165,7 +165,7 @@ def _store_traces(app: Celery, settings: Settings, tasks: Sequence[ScheduledTask
     try:
         RedisRevokes(settings).add(dict.fromkeys(trace(task.original.headers) for task in tasks))
         # One worker's copy is enough, so the command does not wait for the others.
-        answers = app.control.broadcast(LOAD_COMMAND, reply=True, limit=1, timeout=REPLY_TIMEOUT)
+        answers = app.control.broadcast(LOAD_COMMAND, {"only_new": True}, reply=True, limit=1, timeout=REPLY_TIMEOUT)
     except BROKER_ERRORS as error:
         return f"No worker has confirmed this change ({type(error).__name__}). {UNTRACED}"
     if not any("ok" in reply for answer in answers for reply in answer.values()):
