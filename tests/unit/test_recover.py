@@ -7,6 +7,7 @@ import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.text import last_lines
 from ansible_collections.celery_platform.stack.plugins.module_utils.sources import repository
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import recover
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.history_effects import History
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.options import RefusedError
 
 TAKEN = 1_798_761_600
@@ -93,16 +94,36 @@ def test_saved_tasks_without_a_queue_are_refused_until_the_advice_is_followed(tm
     assert "lacks the queue gone of shop" in plan(tmp_path, "", {"a": DEPLOYED}, queues, accept_removed_queues=True)["text"]
 
 
-@pytest.mark.parametrize(("operation", "release", "is_refused"), [("deploy", "b", True), ("deploy", "a", False), ("recover", "b", False)])
-def test_backups_commit_is_refused_if_a_surviving_history_has_a_newer_release(source, operation, release, is_refused):
-    runs = [
-        {"started": "2026-12-01T00:00:00Z", "operation": "deploy", "application": "", "details": "release a"},
-        {"started": "2027-01-01T01:00:00Z", "operation": operation, "application": "", "details": f"--tags celery; release {release}"},
-    ]
+def run(started, release, outcome="succeeded", operation="deploy"):
+    return {"started": started, "operation": operation, "application": "", "outcome": outcome, "details": f"--tags x; release {release}"}
 
-    with pytest.raises(RefusedError, match="b was deployed after the backup") if is_refused else nullcontext():
+
+BEFORE, AFTER, LATER = "2026-12-31T00:00:00Z", "2027-01-01T01:00:00Z", "2027-01-01T01:30:00Z"
+
+
+@pytest.mark.parametrize(
+    ("later_runs", "is_refused"),
+    [
+        ([run(AFTER, "b")], True),
+        ([run(AFTER, "a")], False),
+        ([run(AFTER, "b", operation="recover")], False),
+        ([run(BEFORE, "b", "failed"), run(AFTER, "b")], True),
+        ([run(AFTER, "b"), run(LATER, "a", "failed")], True),
+        ([run(LATER, "a", operation="rollback"), run(AFTER, "b")], False),
+    ],
+)
+def test_backups_commit_is_refused_if_a_surviving_history_has_a_newer_release(source, later_runs, is_refused):
+    runs = [run("2026-12-01T00:00:00Z", "a"), *later_runs]
+
+    with pytest.raises(RefusedError, match="deployed or tried the release b") if is_refused else nullcontext():
         assert plan(*source, {"a": NEW}, runs=runs)["built"] == ["shop"]
     assert plan(*source, {"a": NEW}, runs=runs, from_source=True)["built"] == ["shop"]
+
+
+def test_run_for_one_application_does_not_hide_the_new_release_of_another():
+    runs = [run(BEFORE, "shop1, blog1"), run(AFTER, "shop2, blog1"), run(LATER, "blog1")]
+
+    assert History({"broker": {"runs": runs}}, TAKEN).newer_releases(applications=2) == {"shop2"}
 
 
 def test_outdated_backup_is_refused_unless_it_is_named(tmp_path):

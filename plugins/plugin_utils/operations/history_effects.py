@@ -17,6 +17,17 @@ def _releases_of(run: Facts) -> set[str]:
     return set(last.removeprefix("release ").split(", ")) if last.startswith("release ") else set()
 
 
+def _last_releases(runs: Sequence[Facts], applications: int) -> set[str]:
+    """Return the releases in the last successful run of all applications, and in the runs after it."""
+    found: set[str] = set()
+    for run in reversed(runs):
+        releases = _releases_of(run)
+        found |= releases
+        if run["outcome"] == "succeeded" and len(releases) >= applications:
+            break
+    return found
+
+
 class History:
     """The operations since the Unix time `taken`, from the results of `_data_identity` by host."""
 
@@ -33,13 +44,14 @@ class History:
         """Return whether one of these hosts has existed since the backup."""
         return not self._surviving.isdisjoint(hosts)
 
-    def newer_release(self) -> str:
-        """Return the releases of any application that the latest run has changed since the backup, or ''. A recovery does not count."""
-        before = [*filter(None, map(_releases_of, self._earlier))]
-        since = [*filter(None, (_releases_of(run) for run in self._runs if run["operation"] != "recover"))]
-        if not (before and since):
-            return ""
-        return ", ".join(sorted(since[-1] - before[-1]))
+    def newer_releases(self, applications: int) -> set[str]:
+        """Return the releases that may have replaced those of the backup, given the number of applications. A recovery does not count.
+
+        The history does not say which application has a release, nor whether a run that failed has left its release on a host.
+        """
+        before = _last_releases([run for run in self._earlier if run["outcome"] != "failed"], applications)
+        since = _last_releases([run for run in self._runs if run["operation"] != "recover"], applications)
+        return since - before if before else set()
 
     def _runs_of(self, application: str) -> list[Facts]:
         # The purges of version 0.10.0 name no application.

@@ -87,7 +87,8 @@ def _check_newest(options: Facts, file: str, recorded: Sequence[Facts], now: flo
     if not options["file"] and last > backup_time(file):
         raise RefusedError(
             f"The last backup was taken {duration(now - last)} ago, but this controller has only the older {file}.\n"
-            f"Copy the last backup to that directory, or repeat the command with --file to use another. {UNCHANGED}"
+            "Copy the last backup to that directory. To use another, repeat the command with --file, which restores it even if no broker "
+            f"has lost data. {UNCHANGED}"
         )
 
 
@@ -129,7 +130,8 @@ def plan(
     manifest = decrypted["manifest"]
     _check_newest(options, file, recorded, now)
     taken = manifest.get("time") or backup_time(file)
-    newer_release = History(histories, taken).newer_release()
+    running = {found["current"] for listing in listings.values() for found in listing["applications"].values()}
+    newer_release = ", ".join(sorted(History(histories, taken).newer_releases(len(applications)) - running))
     age = f", taken {duration(now - taken)} ago" if taken else ""
     lines = [f"The key opens the backup {file}{age}.", *(manifest_lines(manifest) if manifest else ())]
     lines += _check_queues(options, decrypted, applications)
@@ -140,7 +142,7 @@ def plan(
         version = {}
         if hosts and newer_release and not (survivors or options["from_source"]):
             # The waiting tasks and the database may need the newer code.
-            problem = f"{name} has lost all its hosts, and the release {newer_release} was deployed after the backup."
+            problem = f"{name} has lost all its hosts, and a run after the backup has deployed or tried the release {newer_release}."
             raise RefusedError(f"{problem}\n{FROM_SOURCE.format(name)} {UNCHANGED}")
         if hosts and not options["from_source"] and (check or not survivors):
             version = _saved_version(name, sources[hosts[0]], manifest)
