@@ -163,6 +163,16 @@ def test_no_default_batch_has_all_hosts_of_a_queue(seed):
         assert not [queue for queue, total in sizes.items() if queues.count(queue) == total > 1]
 
 
+def test_new_hosts_do_not_bring_the_running_hosts_of_their_queue_together():
+    hostvars = fleet_of({"pay": 8, "web": 8})
+    for number in range(2, 8):
+        hostvars[f"pay-{number:02}"]["__celery_app_checked"] |= {"runs_workers": False, "current": ""}
+
+    order = switch_order({"celery_worker": list(hostvars)}, hostvars)
+
+    assert order.index("pay-01") - order.index("pay-00") >= len(order) // 4
+
+
 @pytest.mark.parametrize("sizes", [{"mail": 2, "reports": 5}, {"mail": 12}])
 def test_small_or_uniform_fleet_switches_by_name(sizes):
     hostvars = fleet_of(sizes)

@@ -45,7 +45,8 @@ def _spread(checks: Mapping[str, Mapping[str, Any]]) -> list[str]:
     A host with several queues is placed by the queue that has the fewest hosts. No order helps a queue that has only one.
     """
     consumers: dict[tuple[str, str], list[str]] = defaultdict(list)
-    for host in sorted(checks):
+    # A new or drained host consumes nothing yet, and switches last.
+    for host in sorted(host for host, check in checks.items() if check.get("runs_workers")):
         for queue in set(checks[host].get("queues", ())):
             consumers[checks[host].get("application", ""), queue].append(host)
     places: dict[str, tuple[float, tuple[str, str]]] = {}
