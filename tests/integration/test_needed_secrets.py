@@ -132,6 +132,20 @@ def test_each_application_gets_its_own_password(inventory: Path) -> None:
     assert len(set(variables(inventory, "all/vault.yml").values())) == 3
 
 
+@pytest.mark.parametrize("file", ["host_vars/one.yml", "group_vars/celery_worker.yml"])
+@pytest.mark.parametrize("prefix", ["", "celery_platform_"])
+def test_password_of_some_hosts_is_not_generated_again(inventory: Path, file: str, prefix: str) -> None:
+    groups = {"redis": ["one", "two", "three"], "celery_worker": ["one"], "celery_beat": ["two"], "legacy": ["other"]}
+    passwords = {"celery_app_redis_password": SECRET, f"{prefix}redis_requirepass": SECRET[::-1]}
+    Site(inventory, groups, {"group_vars/all/main.yml": WITHOUT_SECRETS, file: passwords})
+
+    result = generate(inventory)
+
+    assert [name for name in result["settings"] if name.endswith(("_app_redis_password", "requirepass"))] == []
+    (remark,) = (remark for remark in result["remarks"] if "some hosts already have" in remark)
+    assert ("celery_app_redis_password" in remark, "redis_requirepass" in remark) == (True, True)
+
+
 def test_file_that_another_environment_reads_is_not_edited(inventory: Path) -> None:
     site(production := inventory.with_name("production"))
     site(inventory, RABBITMQ)

@@ -69,6 +69,9 @@ class Plan:
         # A second value in the vault could replace the one that hosts already use.
         if partial := [need.name for need in found.needs if not need.setting and need.name in existing]:
             self._remarks.append(f"Set for only some hosts: {', '.join(partial)}. Move them to {shown(target.vault)}.")
+        if found.partial:
+            advice = "Give the other hosts the same value, for example in group_vars/all."
+            self._remarks.append(f"Not generated, because some hosts already have them: {', '.join(found.partial)}. {advice}")
         if found.unknown:
             self._remarks.append(
                 f"Not generated, because only you know them: {', '.join(found.unknown)}. Set them in {shown(target.vault)}."

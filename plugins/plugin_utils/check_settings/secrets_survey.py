@@ -50,6 +50,8 @@ class Survey:
     needs: list[Need] = field(default_factory=list)
     #: The secrets that only the operator knows.
     unknown: list[str] = field(default_factory=list)
+    #: The settings that some hosts have and others lack.
+    partial: list[str] = field(default_factory=list)
     has_hosts: bool = False
 
 
@@ -92,6 +94,11 @@ class _Inventory:
         check_host(roles, variables, report)
         return variables.raw, report
 
+    def has_setting(self, name: str, hosts: Collection[str]) -> bool:
+        """Return whether the inventory gives one of these hosts a setting, under either of its names."""
+        names = (name.removeprefix(PREFIX), PREFIX + name.removeprefix(PREFIX))
+        return any(self._hostvars.raw_get(host).get(one) for host in hosts for one in names)
+
     def applications(self) -> dict[str, str]:
         """Return the application of each host that names one."""
         hostvars = self._hostvars
@@ -122,15 +129,21 @@ def survey(sources: Sequence[Path], loader: Any, listed: Collection[str]) -> Sur
         return Need(f"vault_{name}", prefix + name)
 
     found = Survey(has_hosts=bool(inventory.hosts))
+    seen: list[Need] = []
     # A missing secret hides the checks that depend on it, so they are repeated until they find no further secret.
     while True:
         checks = [inventory.check(host) for host in inventory.hosts]
         needs = [need_for(name, raw) for raw, report in checks for name in report.generated_secrets]
-        new = [need for need in dict.fromkeys(needs) if need not in found.needs]
+        new = [need for need in dict.fromkeys(needs) if need not in seen]
         if not new:
             found.unknown = sorted({name for _, report in checks for name in report.unknown_secrets})
             return found
-        found.needs += new
+        seen += new
         for need in new:
             hosts = [host for host in inventory.hosts if need.application in ("", applications.get(host))]
+            # A new setting for all hosts could replace the password that some of them use, or differ from it.
+            if need.setting and inventory.has_setting(need.setting, hosts):
+                found.partial.append(need.setting.removeprefix(PREFIX))
+            else:
+                found.needs.append(need)
             inventory.assume(need.setting or need.name, hosts)
