@@ -99,7 +99,7 @@ def test_literals_of_the_manual_are_accepted() -> None:
     section = (REPOSITORY / "roles/celery_app/README.md").read_text().partition("### Command syntax")[2].partition("\n## ")[0]
     examples = [example.replace("\\|", "|") for example in re.findall(r"(?m) \| `([^`]+)`[^|]*\|$", section)]
 
-    assert len(examples) == 9
+    assert len(examples) == 10
     assert [example for example in examples if not is_accepted(f"program {example}")] == []
 
 
@@ -110,6 +110,11 @@ def test_literals_of_the_manual_are_accepted() -> None:
         ("""awk '$5 > 1' '$URL' "a && b" \\; https://example.org/?a=1&b=2 pa$$word""", []),
         ('psql "$URL" --command "select $func"', ["$URL"]),
         ("alembic -c $URL upgrade head", ["$URL"]),
+        ("alembic -c conf/$URL.ini upgrade head", ["$URL"]),
+        ("bash migrate.sh -c $URL", ["$URL"]),
+        ('bash -o pipefail -c "a $URL"', []),
+        ('bash -euo pipefail -c "a $URL"', []),
+        ("flower --auth=a@x.org|b@x.org --broker=sentinel://a:1;sentinel://b:1 https://x.org/?a[]=1&a[]=2", []),
         ('psql "$URL" -c "select 1"', ["$URL"]),
         ('/bin/sh -c "$URL --check"', []),
         ("find . -name *.pyc -exec rm {} ;", []),

@@ -32,7 +32,9 @@ SHELL_START = re.compile(
 )
 OPERATOR = re.compile(r"(?:^\d)?[<>|&]+|;")
 #: The separator between two parameters, as in `?a=1&b=2` and `Server=a;Database=b`.
-PARAMETER_SEPARATOR = re.compile(r"(=[^&;]*)[&;](?=[\w.-]+=)")
+PARAMETER_SEPARATOR = re.compile(r"(=[^&;]*)[&;](?=[\w.\[\]-]+=)")
+#: The separator between two URLs, as for Sentinels. No program's name is a URL or a mail address.
+ADDRESS_SEPARATOR = re.compile(r"(?<![;|])(?:;(?=[\w+]+://)|\|(?=[\w.*+-]*@))")
 #: A comparison, as in `celery>=5.4,<6`.
 COMPARISON = re.compile(r"(?<=[\w\],])[<>](?:=|(?=\d[\d.]*(?:,|$)))")
 SINGLE_BAR = re.compile(r"(?<=[^|])\|(?=[^|])")
@@ -56,6 +58,7 @@ SYSTEM_VARIABLES = {"CREDENTIALS_DIRECTORY", "HOME", "PATH", "PWD", "TMPDIR", "U
 VARIABLE = re.compile(r"\$(?:\{#?)?([A-Za-z_]\w*)", re.ASCII)
 #: The semicolon that ends `find -exec` is an argument of find.
 FIND_TERMINATOR = re.compile(r"(\s-exec(?:dir)?\s[^;]*\s);")
+CODE = re.compile(r"^[^$].*[\s(]", re.DOTALL)
 SHELLS = {"sh", "bash", "dash", "zsh"}
 
 
@@ -83,23 +86,26 @@ def _double_quoted(word: str) -> list[str]:
 def _script_positions(words: Sequence[str]) -> set[int]:
     """Return the positions of the arguments that have their own interpreter, as in `sh -c`, `python -c` and `ssh`.
 
-    Unless a shell gets it, an argument that starts with a variable is a value, as in `alembic -c $CONFIG`.
+    Unless a shell gets it, an argument without a space or a call is a value, as in `alembic -c conf/$STAGE.ini`.
     """
     programs = [PurePath(word).name for word in words]
     if programs[:1] == ["ssh"]:
         return set(range(1, len(words)))
     if SHELLS.isdisjoint(programs):
         pairs = enumerate(pairwise(words), 1)
-        return {index for index, (option, argument) in pairs if re.fullmatch(r"-[a-z]*c", option) and not argument.startswith("$")}
+        return {index for index, (option, argument) in pairs if re.fullmatch(r"-[a-z]*c", option) and CODE.search(argument)}
     # A shell's script is its first operand, and further options may follow `-c`.
     positions = set()
-    awaits_script = False
-    for index, word in enumerate(words):
-        if re.fullmatch(r"-[a-zA-Z]*c[a-zA-Z]*", word):
-            awaits_script = True
-        elif awaits_script and not word.startswith("-"):
-            positions.add(index)
-            awaits_script = False
+    in_options = has_script = False
+    for index, (previous, word) in enumerate(pairwise(["", *words])):
+        if programs[index] in SHELLS:
+            in_options, has_script = True, False
+        elif word.startswith("-"):
+            has_script = has_script or bool(re.fullmatch(r"-[a-zA-Z]*c[a-zA-Z]*", word))
+        elif in_options and not re.fullmatch(r"-[a-zA-Z]*[oO]", previous):
+            in_options = False
+            if has_script:
+                positions.add(index)
     return positions
 
 
@@ -121,6 +127,7 @@ def _operators(unquoted: str) -> Iterator[str]:
         rest = word
         if previous:
             rest = PARAMETER_SEPARATOR.sub(r"\1%", rest)
+            rest = ADDRESS_SEPARATOR.sub("%", rest)
             rest = COMPARISON.sub("%", rest)
         option = word.partition("=")[0]
         if PATTERN_OPTION.fullmatch(previous) or PATTERN_OPTION.fullmatch(option) or REGULAR_EXPRESSION.search(word):
