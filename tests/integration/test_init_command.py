@@ -154,17 +154,21 @@ def test_printed_commands_remove_the_obstacles_and_keep_edits_and_workers(tmp_pa
 
 @pytest.mark.slow
 @has_debians_python
-def test_repeated_import_never_gives_a_lab_the_real_database(tmp_path):
+@pytest.mark.parametrize("fails_first", [False, *slow_cases(True)])
+def test_repeated_import_never_gives_a_lab_the_real_database(tmp_path, fails_first):
     url = "f\"postgresql+pg8000://lab:{os.environ['PHRASE']}@{os.environ['PRIMARY']}/lab\""
     source = f"import os, sqlalchemy\nengine = sqlalchemy.create_engine({url})\n{APPLICATION}"
     files = {"requirements.txt": "celery==5.7.0\nSQLAlchemy==2.0.44\npg8000==1.31.2\n", ".env": "PRIMARY=live.invalid\nPHRASE=hunter2\n"}
+    if fails_first:
+        write(tmp_path, files | {"shop.py": f"import absent\n{source}"})
+        assert "Not ready" in init(tmp_path, *LAB, "--env-file=.env")[1]
     write(tmp_path, files | {"shop.py": source})
 
     for _ in range(2):
         _, output = init(tmp_path, *LAB, "--env-file=.env")
 
         assert ("Ready to deploy" in output, "may name: PHRASE, PRIMARY" in " ".join(output.split())) == (True, True), output
-        written = str(contents(tmp_path / "celery-stack"))
+        written = str(contents(tmp_path / "celery-stack")).replace('"', "")
         assert ("PRIMARY: 127.0.0.1" in written, "live.invalid" in written, "hunter2" in written) == (True, False, False)
 
 

@@ -33,6 +33,12 @@ def imported(folder, line, **options):
         "LEDGER=host=db user=shop password=hunter2",
         "LEDGER=Driver={ODBC};Server=db;Pwd=hunter2",
         "SEARCH=https://es.invalid",
+        "MSSQL_SERVER=sql.invalid\\SHOP",
+        "ORACLE_DSN=shop/hunter2@ora.invalid/ORCL",
+        "SFTP_HOST=deploy@files.invalid",
+        "API_HOST=api.invalid/v1",
+        "SEARCH_HOSTS=localhost;b.invalid",
+        "EVENT_BROKERS=kafka.invalid",
     ],
 )
 def test_address_is_withheld_whatever_its_subject(tmp_path, line):
@@ -59,6 +65,11 @@ def test_address_is_withheld_whatever_its_subject(tmp_path, line):
         "APP_SETTINGS=shop.settings.production",
         "APP_VERSION=1.2.3.4",
         "FIRST_RUN=06:30",
+        "TASK_BROKER=redis",
+        "EMAIL_HOST_USER=shop.mailer",
+        "USER_AGENT=Chrome/120.0.0.0",
+        "CACHE_HOST=/run/cache.sock",
+        "LOGIN_URL=accounts/login",
         "STORE=sqlite:///shop.db",
     ],
 )

@@ -212,6 +212,9 @@ class Initialization:
             self._remarks.append(f"Environment: {importing.WITHHELD.format(listed(installation.withheld))}")
         top = Path(found.settings["celery_app_source"]).expanduser().resolve()
         found.settings["celery_app_source"] = source_setting(found.settings["celery_app_source"], self.project, self.folder)
+        for name in set(target.record.unexamined) & set(installation.withheld) & set(target.variables.names()):
+            target.variables.unset(name)
+        target.record.unexamined = sorted(set(answers.imported)) if is_lab and loaded.plain.error else []
         if self.is_check:
             self._remarks += [f"Difference: {line}" for line in inventory.differences(found, request.current) if request.current]
         else:

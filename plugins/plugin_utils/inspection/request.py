@@ -83,7 +83,7 @@ class Request:
             variables={name: value for name, value in (known | self.imported).items() if name not in self.forced},
             secrets=(*target.variables.entries(SECRET),),
             env_file=self._variables,
-            imported=tuple(name for name in self.imported if name not in known),
+            imported=(*(name for name in self.imported if name not in known), *target.record.unexamined),
             stand_ins=target.record.stand_ins,
             env_path=Path(self._options["env_file"]).resolve() if self._options["env_file"] else None,
             is_lab=self._is_lab,

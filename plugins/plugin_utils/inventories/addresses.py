@@ -33,8 +33,8 @@ ADDRESSES = tuple(
         ),
     )
 )
-#: It does not match networks, which only admit connections.
-IPV4 = re.compile(r"(?<![\w.])(?<!==)(?P<at>(?:\d{1,3}\.){3}\d{1,3})(?![\w.]|/\d)")
+#: It matches neither networks, which only admit connections, nor versions as in `Chrome/120.0.0.0`.
+IPV4 = re.compile(r"(?<![\w.])(?<!==)(?<!\w/)(?P<at>(?:\d{1,3}\.){3}\d{1,3})(?![\w.]|/\d)")
 KEEPS_IPV4 = re.compile(r"(?i)from|firewall_extra_rules|(.*_)?version")
 #: The host in a value whose variable has any name: `db:5432`, and a connection string such as `Server=db;` or `Data Source=db`.
 PLAIN_ADDRESSES = (
@@ -44,8 +44,12 @@ PLAIN_ADDRESSES = (
 )
 #: Such a word also counts inside a name, as in DBHOST or SERVER_READ, if the value is a domain.
 HOST_WORD = re.compile(r"(?i)host|server|addr")
-#: Names of hosts, with their ports, in a plain list or in JSON. Mail addresses and paths do not match.
-HOST_LIST = re.compile(r"""[\w\s.:,"'\[\]-]+""")
+#: An absolute path, which may be a socket's, and a mail address. Under the name of a host, `login@host` is no mail address.
+PATH, MAIL_ADDRESS = re.compile(r"(unix:|\.{0,2})/.*"), re.compile(rf"([^<>]*<)?[\w.+-]+@{_DOMAIN}>?")
+#: A bare word under such a name is usually a choice, as in TASK_BROKER=redis, so only a domain counts.
+CHOICE_NAME = re.compile(r"(?i)(.*_)?(broker|node)s?")
+#: The end of a name such as EMAIL_HOST_USER, whose value is no address although the name has the word host.
+OTHER_SUBJECT = re.compile(r"(?i).*_(user|username|login|password|email)")
 
 
 def is_local(address: str) -> bool:
@@ -75,13 +79,24 @@ def has_real_address(name: str, value: str) -> bool:
     found = [match["at"] for pattern in patterns for match in pattern.finditer(value)]
     if _is_ipv6(value):
         found.append(value)
-    if HOST_LIST.fullmatch(value):
-        hosts = re.findall(r"[\w.:-]+", value)
-        if names_host(name):
-            found += hosts
-        elif HOST_WORD.search(name) or URL_NAME.fullmatch(name):
-            found += [host for host in hosts if re.fullmatch(rf"{_DOMAIN}(:\d+)?", host)]
+    found += _hosts_by_name(name, value)
     return any(map(is_real, found))
+
+
+def _hosts_by_name(name: str, value: str) -> list[str]:
+    """Return the hosts in a value whose variable's name says that it has some, in any notation."""
+    if "://" in value or PATH.fullmatch(value) or OTHER_SUBJECT.fullmatch(name):
+        return []
+    if MAIL_ADDRESS.fullmatch(value) and not HOST_NAME.fullmatch(name):
+        return []
+    # Each item may have a login before its host, and a path or an instance after it.
+    items = re.findall(r"""[^\s,;"'\[\]]+""", value)
+    hosts = [re.split(r"[/\\]", item.rpartition("@")[2])[0] for item in items]
+    if names_host(name) and not CHOICE_NAME.fullmatch(name):
+        return hosts
+    if names_host(name) or HOST_WORD.search(name) or URL_NAME.fullmatch(name):
+        return [host for host in hosts if re.fullmatch(rf"{_DOMAIN}(:\d+)?", host)]
+    return []
 
 
 def _is_ipv6(value: str) -> bool:
