@@ -121,7 +121,7 @@ def test_backups_commit_is_refused_if_a_surviving_history_has_a_newer_release(so
 
 
 def test_run_for_one_application_does_not_hide_the_new_release_of_another():
-    runs = [run(BEFORE, "shop1, blog1"), run(AFTER, "shop2, blog1"), run(LATER, "blog1")]
+    runs = [run(BEFORE, "shop1, blog1"), run(AFTER, "shop2-py3.13, blog1-py3.13"), run(LATER, "blog1")]
 
     assert History({"broker": {"runs": runs}}, TAKEN).newer_releases(applications=2) == {"shop2"}
 

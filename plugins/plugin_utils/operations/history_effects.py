@@ -6,15 +6,18 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
+from ...module_utils.releases.release_history import release_id
 from ...module_utils.upgrades.old_formats import effect_in_details
 
 Facts = Mapping[str, Any]
 
 
 def _releases_of(run: Facts) -> set[str]:
-    """Return the releases with which the lock's keeper has ended a run's details."""
+    """Return the IDs of the releases with which the lock's keeper has ended a run's details."""
     last = str(run.get("details", "")).rpartition("; ")[2]
-    return set(last.removeprefix("release ").split(", ")) if last.startswith("release ") else set()
+    if not last.startswith("release "):
+        return set()
+    return set(map(release_id, last.removeprefix("release ").split(", ")))
 
 
 def _last_releases(runs: Sequence[Facts], applications: int) -> set[str]:
