@@ -37,7 +37,7 @@ def tables(results: Results) -> dict[str, str]:
     return {
         "summary": table(("Celery Platform with a deployment's defaults", "Ratio"), summary),
         "throughput": _comparison(results, compared, load | {"proxy_cpu_us": ("Proxy CPU", 0)}),
-        "calls": _comparison(results, calls, {"main_calls": ("Main process", 0), "pool_calls": ("Pool process", 0)}),
+        "calls": table(("Broker", "Contender", "Main process", "Pool process"), _call_rows(results, calls)),
         "scaling": table(("Scenario", *(heading for heading, _ in load.values())), _scaling_rows(results, scaling, load)),
         "latency": _comparison(results, latency, {"p50_ms": ("p50, ms", 1), "p99_ms": ("p99, ms", 1)}),
         "publish": _comparison(results, publish, {"publish_ms": ("`.delay()`, ms", 1), "broker_cpu_us": ("Broker CPU", 0)}),
@@ -83,6 +83,15 @@ def _setting_rows(results: Results, scenarios: Iterable[str]) -> Iterator[Sequen
             if contender != "platform" and (ratio := results.ratio(name, contender, "platform", "rate")):
                 yield title, CONTENDERS[contender].label, _ratio(ratio)
                 title = ""
+
+
+def _call_rows(results: Results, scenarios: Iterable[str]) -> Iterator[Sequence[str]]:
+    for name in scenarios:
+        scenario = SCENARIOS[name]
+        for contender in (*scenario.contenders, *scenario.once):
+            counts = [results.value(name, contender, value) for value in ("main_calls", "pool_calls")]
+            if all(counts):
+                yield scenario.broker, CONTENDERS[contender].label, *(median(count, 0) for count in counts)
 
 
 def _scaling_rows(results: Results, scenarios: Iterable[str], columns: Mapping[str, tuple[str, int]]) -> Iterator[Sequence[str]]:
