@@ -164,13 +164,18 @@ def _store_traces(app: Celery, settings: Settings, tasks: Sequence[ScheduledTask
         trace = partial(revoke_rules.trace, revoke_rules.MANY_UNSCHEDULED)
     try:
         RedisRevokes(settings).add(dict.fromkeys(trace(task.original.headers) for task in tasks))
-        # One worker's copy is enough, so the command does not wait for the others.
-        answers = app.control.broadcast(LOAD_COMMAND, {"only_new": True}, reply=True, limit=1, timeout=REPLY_TIMEOUT)
+        ask = partial(app.control.broadcast, LOAD_COMMAND, {"only_new": True}, reply=True, timeout=REPLY_TIMEOUT)
+        # One worker's copy is enough, so the command waits for the others only if the first fails.
+        answers = ask(limit=1)
+        if answers and not _is_confirmed(answers):
+            answers = ask()
     except BROKER_ERRORS as error:
         return f"No worker has confirmed this change ({type(error).__name__}). {UNTRACED}"
-    if not any("ok" in reply for answer in answers for reply in answer.values()):
-        return f"No worker has confirmed this change. {UNTRACED}"
-    return ""
+    return "" if _is_confirmed(answers) else f"No worker has confirmed this change. {UNTRACED}"
+
+
+def _is_confirmed(answers: Iterable[Mapping[str, Any]]) -> bool:
+    return any("ok" in reply for answer in answers for reply in answer.values())
 
 
 def broadcast(app: Celery, ids: Sequence[str], terminate: bool = False) -> int:
