@@ -16,13 +16,14 @@ author: Celery Platform
 """
 
 RETURN = r"""
-described: {description: "The C(broker), the C(commit), the C(pauses) and beat's C(runs).", returned: success, type: dict}
+described: {description: "The C(broker), C(release), C(commit), C(pauses) and beat's C(runs).", returned: success, type: dict}
 parts: {description: "The files that were written, by their name in the backup.", returned: success, type: dict}
 saved: {description: "The number of dead letters, by application and kind.", returned: success, type: dict}
 omitted: {description: The data that this release cannot provide., returned: success, type: list}
 problems: {description: The data that could not be read because of an error., returned: success, type: list}
 """
 
+import os
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
@@ -32,6 +33,7 @@ from ..module_utils.backups.archive import LETTERS_SUFFIX
 from ..module_utils.formats.recovery_rules import DEAD_LETTERS
 from ..module_utils.releases.application_script import ScriptError, runtime_is_before
 from ..module_utils.releases.deployed_revision import current_revisions
+from ..module_utils.releases.release_history import release_id
 from ..module_utils.upgrades import runtime_versions
 
 
@@ -43,6 +45,7 @@ def work(module: AnsibleModule, name: str, beat: bool, dest: str, recipients: li
     broker = "rabbitmq" if revision.settings().get("broker_url", "").startswith("amqp") else "redis"
     pauses, runs = application.pauses(name), application.periodic_runs(name) if beat else {}
     result["described"] = {"broker": broker, "commit": revision.origin().get("commit", ""), "pauses": pauses or {}, "runs": runs or {}}
+    result["described"]["release"] = release_id(os.path.basename(revision.release()))
     if pauses is None:
         result["omitted"].append(f"the pauses of {name}, because its release could not read them")
     if runs is None:

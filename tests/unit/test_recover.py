@@ -29,7 +29,7 @@ def source(tmp_path):
 
 
 def plan(source, commit, listings, queues=None, check=False, runs=(), last=0, **options):
-    manifest = {"time": TAKEN, "saved": {}, "applications": {"shop": {"commit": commit}}}
+    manifest = {"time": TAKEN, "saved": {}, "applications": {"shop": {"commit": commit, "release": "a"}}}
     return recover.plan(
         {"file": None, "from_source": False, "accept_removed_queues": False} | options,
         file="backup-2027-01-01T000000Z.age",
@@ -107,7 +107,7 @@ BEFORE, AFTER, LATER = "2026-12-31T00:00:00Z", "2027-01-01T01:00:00Z", "2027-01-
         ([run(AFTER, "b")], True),
         ([run(AFTER, "a")], False),
         ([run(AFTER, "b", operation="recover")], False),
-        ([run(BEFORE, "b", "failed"), run(AFTER, "b")], True),
+        ([run(BEFORE, "b", "interrupted"), run(AFTER, "b")], True),
         ([run(AFTER, "b"), run(LATER, "a", "failed")], True),
         ([run(LATER, "a", operation="rollback"), run(AFTER, "b")], False),
     ],
@@ -123,7 +123,7 @@ def test_backups_commit_is_refused_if_a_surviving_history_has_a_newer_release(so
 def test_run_for_one_application_does_not_hide_the_new_release_of_another():
     runs = [run(BEFORE, "shop1, blog1"), run(AFTER, "shop2-py3.13, blog1-py3.13"), run(LATER, "blog1")]
 
-    assert History({"broker": {"runs": runs}}, TAKEN).newer_releases(applications=2) == {"shop2"}
+    assert History({"broker": {"runs": runs}}, TAKEN).last_releases(applications=2) == {"shop2", "blog1"}
 
 
 def test_outdated_backup_is_refused_unless_it_is_named(tmp_path):

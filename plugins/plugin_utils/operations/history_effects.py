@@ -20,17 +20,6 @@ def _releases_of(run: Facts) -> set[str]:
     return set(map(release_id, last.removeprefix("release ").split(", ")))
 
 
-def _last_releases(runs: Sequence[Facts], applications: int) -> set[str]:
-    """Return the releases in the last successful run of all applications, and in the runs after it."""
-    found: set[str] = set()
-    for run in reversed(runs):
-        releases = _releases_of(run)
-        found |= releases
-        if run["outcome"] == "succeeded" and len(releases) >= applications:
-            break
-    return found
-
-
 class History:
     """The operations since the Unix time `taken`, from the results of `_data_identity` by host."""
 
@@ -39,7 +28,6 @@ class History:
         logs = {host: answer.get("runs", ()) for host, answer in answers.items()}
         self._surviving = {host for host, runs in logs.items() if any(run["started"] < since for run in runs)}
         recent = [run for runs in logs.values() for run in runs if run["started"] >= since]
-        self._earlier = sorted((run for runs in logs.values() for run in runs if run["started"] < since), key=lambda run: run["started"])
         recent.sort(key=lambda run: run["started"])
         self._runs = [run if "application" in run else effect_in_details(run) | run for run in recent]
 
@@ -47,14 +35,18 @@ class History:
         """Return whether one of these hosts has existed since the backup."""
         return not self._surviving.isdisjoint(hosts)
 
-    def newer_releases(self, applications: int) -> set[str]:
-        """Return the releases that may have replaced those of the backup, given the number of applications. A recovery does not count.
+    def last_releases(self, applications: int) -> set[str]:
+        """Return the releases that runs since the backup may have left on the hosts, given the number of applications.
 
-        The history does not say which application has a release, nor whether a run that failed has left its release on a host.
+        The history does not say which application has a release, nor whether a failed run has left its release. A recovery does not count.
         """
-        before = _last_releases([run for run in self._earlier if run["outcome"] != "failed"], applications)
-        since = _last_releases([run for run in self._runs if run["operation"] != "recover"], applications)
-        return since - before if before else set()
+        found: set[str] = set()
+        for run in reversed([run for run in self._runs if run["operation"] != "recover"]):
+            releases = _releases_of(run)
+            found |= releases
+            if run["outcome"] == "succeeded" and len(releases) >= applications:
+                break
+        return found
 
     def _runs_of(self, application: str) -> list[Facts]:
         # The purges of version 0.10.0 name no application.

@@ -131,7 +131,8 @@ def plan(
     _check_newest(options, file, recorded, now)
     taken = manifest.get("time") or backup_time(file)
     running = {found["current"] for listing in listings.values() for found in listing["applications"].values()}
-    newer_release = ", ".join(sorted(History(histories, taken).newer_releases(len(applications)) - running))
+    saved = {described.get("release") for described in manifest.get("applications", {}).values()}
+    newer_release = ", ".join(sorted(History(histories, taken).last_releases(len(applications)) - saved - running))
     age = f", taken {duration(now - taken)} ago" if taken else ""
     lines = [f"The key opens the backup {file}{age}.", *(manifest_lines(manifest) if manifest else ())]
     lines += _check_queues(options, decrypted, applications)
