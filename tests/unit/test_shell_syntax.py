@@ -112,6 +112,8 @@ def test_literals_of_the_manual_are_accepted() -> None:
         ("alembic -c $URL upgrade head", ["$URL"]),
         ("alembic -c conf/$URL.ini upgrade head", ["$URL"]),
         ("bash migrate.sh -c $URL", ["$URL"]),
+        ('bash +e --rcfile env.sh -ic "a $URL /bin/bash"', []),
+        ('flock /tmp/lock -c "./migrate-$URL.sh"', []),
         ('bash -o pipefail -c "a $URL"', []),
         ('bash -euo pipefail -c "a $URL"', []),
         ("flower --auth=a@x.org|b@x.org --broker=sentinel://a:1;sentinel://b:1 https://x.org/?a[]=1&a[]=2", []),

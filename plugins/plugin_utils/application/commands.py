@@ -58,7 +58,6 @@ SYSTEM_VARIABLES = {"CREDENTIALS_DIRECTORY", "HOME", "PATH", "PWD", "TMPDIR", "U
 VARIABLE = re.compile(r"\$(?:\{#?)?([A-Za-z_]\w*)", re.ASCII)
 #: The semicolon that ends `find -exec` is an argument of find.
 FIND_TERMINATOR = re.compile(r"(\s-exec(?:dir)?\s[^;]*\s);")
-CODE = re.compile(r"^[^$].*[\s(]", re.DOTALL)
 SHELLS = {"sh", "bash", "dash", "zsh"}
 
 
@@ -83,29 +82,31 @@ def _double_quoted(word: str) -> list[str]:
     return [text for text in QUOTED.findall(word) if text.startswith('"')]
 
 
-def _script_positions(words: Sequence[str]) -> set[int]:
+def _script_positions(words: Sequence[str], written: Sequence[str]) -> set[int]:
     """Return the positions of the arguments that have their own interpreter, as in `sh -c`, `python -c` and `ssh`.
 
-    Unless a shell gets it, an argument without a space or a call is a value, as in `alembic -c conf/$STAGE.ini`.
+    `written` has the words with their quotes. Unless a shell gets it, an argument is a value if it has no quotes or starts with a
+    variable, as in `alembic -c conf/$STAGE.ini`.
     """
     programs = [PurePath(word).name for word in words]
     if programs[:1] == ["ssh"]:
         return set(range(1, len(words)))
-    if SHELLS.isdisjoint(programs):
-        pairs = enumerate(pairwise(words), 1)
-        return {index for index, (option, argument) in pairs if re.fullmatch(r"-[a-z]*c", option) and CODE.search(argument)}
-    # A shell's script is its first operand, and further options may follow `-c`.
+    # In `bash migrate.sh -c`, the option belongs to the file.
+    has_shell = any(program in SHELLS and following.startswith(("-", "+")) for program, following in zip(programs, words[1:], strict=False))
     positions = set()
-    in_options = has_script = False
-    for index, (previous, word) in enumerate(pairwise(["", *words])):
-        if programs[index] in SHELLS:
-            in_options, has_script = True, False
-        elif word.startswith("-"):
-            has_script = has_script or bool(re.fullmatch(r"-[a-zA-Z]*c[a-zA-Z]*", word))
-        elif in_options and not re.fullmatch(r"-[a-zA-Z]*[oO]", previous):
-            in_options = False
-            if has_script:
+    if not has_shell:
+        for index, (option, argument, text) in enumerate(zip(words, words[1:], written[1:], strict=False), 1):
+            if re.fullmatch(r"-[a-z]*c", option) and QUOTED.search(text) and not argument.startswith("$"):
                 positions.add(index)
+        return positions
+    # A shell's script is its first operand, and further options may follow `-c`.
+    awaits_script = False
+    for index, word in enumerate(words):
+        if re.fullmatch(r"-[a-zA-Z]*c[a-zA-Z]*", word):
+            awaits_script = True
+        elif awaits_script and not word.startswith("-"):
+            positions.add(index)
+            awaits_script = False
     return positions
 
 
@@ -181,9 +182,10 @@ def _syntax_in(command: str, known: Collection[str]) -> Iterator[str]:
     yield from _structure(unquoted)
     yield from _operators(unquoted)
     yield from _path_wildcards(unquoted)
-    scripts = _script_positions(words)
+    written = WORD.findall(command)
+    scripts = _script_positions(words, written)
     has_code = bool(CODE_OPTION.search(command)) and not TEXT_PROGRAM.search(unquoted)
-    for index, word in enumerate(WORD.findall(command)):
+    for index, word in enumerate(written):
         yield from _backslashes(word, index in scripts)
         yield from _expansions(word, index in scripts, has_code, known)
 

@@ -57,7 +57,8 @@ class Record:
     stand_ins: dict[str, str] = field(default_factory=dict)
     system: str = ""
     #: The variables that a lab has imported while the application did not load. Some may turn out to lead to a real database.
-    unexamined: list[str] = field(default_factory=list)
+    #: Each has its value, so that an edit is noticed, or '' if it is a secret.
+    unexamined: dict[str, str] = field(default_factory=dict)
 
 
 def _record(folder: Path) -> Record:
@@ -91,7 +92,7 @@ def derive(first: Path, folder: Path, secrets: Sequence[tuple[str, Any]]) -> str
     def is_private(value: object) -> bool:
         return "$ANSIBLE_VAULT" in str(value) or any(name not in generated for name in re.findall(r"\bvault_\w+", str(value)))
 
-    record.awaited, record.system, record.unexamined = {}, "", []
+    record.awaited, record.system, record.unexamined = {}, "", {}
     for name, value in main.values.items():
         if name in (PLAIN, SECRET) and isinstance(value, dict):
             for key, text in value.items():

@@ -85,6 +85,13 @@ def source_setting(source: str, project: Path, folder: Path | None) -> str:
     return os.path.abspath(path) if is_shadowed else relative
 
 
+def _without_secrets(answers: Answers) -> dict[str, str]:
+    """Return the imported variables, with '' for the value of each secret."""
+    imported = {name: value for name, value in answers.variables.items() if name in answers.imported}
+    plain = {name for name, value in imported.items() if name not in answers.secrets and env_file.storage_of(name, value) is Storage.PLAIN}
+    return {name: value if name in plain else "" for name, value in imported.items()}
+
+
 def _schedule_warning(found: Proposal, loaded: Loaded) -> list[str]:
     """Return a warning if a lab's beat would run the application's periodic tasks."""
     tasks = listed(set(loaded.marked.schedule))
@@ -214,7 +221,7 @@ class Initialization:
         found.settings["celery_app_source"] = source_setting(found.settings["celery_app_source"], self.project, self.folder)
         for name in set(target.record.unexamined) & set(installation.withheld) & set(target.variables.names()):
             target.variables.unset(name)
-        target.record.unexamined = sorted(set(answers.imported)) if is_lab and loaded.plain.error else []
+        target.record.unexamined = _without_secrets(answers) if is_lab and loaded.plain.error else {}
         if self.is_check:
             self._remarks += [f"Difference: {line}" for line in inventory.differences(found, request.current) if request.current]
         else:

@@ -74,6 +74,7 @@ class Request:
         target, application = self._target, str(self.current.get("celery_app_name", ""))
         # The hosts' paths must not be created on this machine.
         known = {name: STATE_DIRECTORY.sub(str(work / "home"), value) for name, value in target.given(deployed).items()}
+        unexamined = [name for name, value in target.record.unexamined.items() if value in ("", known.get(name))]
         pins = target.folder / f"{application}-pins.txt"
         return Answers(
             **self._chosen,
@@ -83,7 +84,7 @@ class Request:
             variables={name: value for name, value in (known | self.imported).items() if name not in self.forced},
             secrets=(*target.variables.entries(SECRET),),
             env_file=self._variables,
-            imported=(*(name for name in self.imported if name not in known), *target.record.unexamined),
+            imported=(*(name for name in self.imported if name not in known), *unexamined),
             stand_ins=target.record.stand_ins,
             env_path=Path(self._options["env_file"]).resolve() if self._options["env_file"] else None,
             is_lab=self._is_lab,

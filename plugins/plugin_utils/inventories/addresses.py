@@ -44,10 +44,15 @@ PLAIN_ADDRESSES = (
 )
 #: Such a word also counts inside a name, as in DBHOST or SERVER_READ, if the value is a domain.
 HOST_WORD = re.compile(r"(?i)host|server|addr")
-#: An absolute path, which may be a socket's, and a mail address. Under the name of a host, `login@host` is no mail address.
-PATH, MAIL_ADDRESS = re.compile(r"(unix:|\.{0,2})/.*"), re.compile(rf"([^<>]*<)?[\w.+-]+@{_DOMAIN}>?")
-#: A bare word under such a name is usually a choice, as in TASK_BROKER=redis, so only a domain counts.
-CHOICE_NAME = re.compile(r"(?i)(.*_)?(broker|node)s?")
+#: A path, which may be a socket's. Two slashes begin the name of a file server.
+PATH = re.compile(r"(unix:|\.{0,2})/(?!/).*")
+#: Under such a name, `login@host` is no mail address.
+SERVER_NAME = re.compile(rf"(?i){HOST_NAME.pattern.removeprefix('(?i)')}|(.*_)?(server|dsn)s?")
+#: A host in an item of a list. A login may precede it, and a path or an instance follow it.
+HOST_IN_ITEM = re.compile(r"(?:.*@|//|\\\\)?(?P<at>[\w.:-]+)(?:[/\\].*)?")
+NETWORK = re.compile(r"[\d.]+/\d+|[0-9A-Fa-f:]+::/\d+")
+#: A choice such as TASK_BROKER=redis.
+CHOICE = re.compile(r"(?i)(.*_)?broker=[a-z]+")
 #: The end of a name such as EMAIL_HOST_USER, whose value is no address although the name has the word host.
 OTHER_SUBJECT = re.compile(r"(?i).*_(user|username|login|password|email)")
 
@@ -87,14 +92,13 @@ def _hosts_by_name(name: str, value: str) -> list[str]:
     """Return the hosts in a value whose variable's name says that it has some, in any notation."""
     if "://" in value or PATH.fullmatch(value) or OTHER_SUBJECT.fullmatch(name):
         return []
-    if MAIL_ADDRESS.fullmatch(value) and not HOST_NAME.fullmatch(name):
+    if CHOICE.fullmatch(f"{name}={value}") or ("@" in value and not SERVER_NAME.fullmatch(name)):
         return []
-    # Each item may have a login before its host, and a path or an instance after it.
     items = re.findall(r"""[^\s,;"'\[\]]+""", value)
-    hosts = [re.split(r"[/\\]", item.rpartition("@")[2])[0] for item in items]
-    if names_host(name) and not CHOICE_NAME.fullmatch(name):
+    hosts = [found["at"] for found in map(HOST_IN_ITEM.fullmatch, items) if found and not NETWORK.fullmatch(found[0])]
+    if names_host(name):
         return hosts
-    if names_host(name) or HOST_WORD.search(name) or URL_NAME.fullmatch(name):
+    if HOST_WORD.search(name) or URL_NAME.fullmatch(name):
         return [host for host in hosts if re.fullmatch(rf"{_DOMAIN}(:\d+)?", host)]
     return []
 
