@@ -124,7 +124,7 @@ def test_id_that_is_used_again_is_found_and_cancelled_on_redis(site, redis_url):
     site.run("python", "-c", SEND.replace("86_400", "800") + SEND_AGAIN)
 
     assert json.loads(cli(site, "task", "tomorrow", "--json").stdout)["state"] == "scheduled"
-    assert cli(site, "revoke", "succeeded").stdout == "The scheduled task was cancelled.\n"
+    assert cli(site, "revoke", "succeeded").stdout.startswith("The scheduled task was cancelled. No worker has confirmed")
 
 
 def test_listing_is_ignored_while_the_release_still_uses_redis(site, redis_url):
