@@ -106,6 +106,7 @@ BEFORE, AFTER, LATER = "2026-12-31T00:00:00Z", "2027-01-01T01:00:00Z", "2027-01-
     [
         ([run(AFTER, "b")], True),
         ([run(AFTER, "a")], False),
+        ([run(BEFORE, "b") | {"ended": AFTER}], True),
         ([run(AFTER, "b", operation="recover")], False),
         ([run(BEFORE, "b", "interrupted"), run(AFTER, "b")], True),
         ([run(AFTER, "b"), run(LATER, "a", "failed")], True),
@@ -115,7 +116,7 @@ BEFORE, AFTER, LATER = "2026-12-31T00:00:00Z", "2027-01-01T01:00:00Z", "2027-01-
 def test_backups_commit_is_refused_if_a_surviving_history_has_a_newer_release(source, later_runs, is_refused):
     runs = [run("2026-12-01T00:00:00Z", "a"), *later_runs]
 
-    with pytest.raises(RefusedError, match="deployed or tried the release b") if is_refused else nullcontext():
+    with pytest.raises(RefusedError, match=f"tried the release b.*commit {source[1]}") if is_refused else nullcontext():
         assert plan(*source, {"a": NEW}, runs=runs)["built"] == ["shop"]
     assert plan(*source, {"a": NEW}, runs=runs, from_source=True)["built"] == ["shop"]
 

@@ -28,6 +28,9 @@ class History:
         logs = {host: answer.get("runs", ()) for host, answer in answers.items()}
         self._surviving = {host for host, runs in logs.items() if any(run["started"] < since for run in runs)}
         recent = [run for runs in logs.values() for run in runs if run["started"] >= since]
+        # A deploy may have been under way while another controller took the backup.
+        ended_later = (run for runs in logs.values() for run in runs if (run.get("ended") or run["started"]) >= since)
+        self._ended_later = sorted(ended_later, key=lambda run: run["started"])
         recent.sort(key=lambda run: run["started"])
         self._runs = [run if "application" in run else effect_in_details(run) | run for run in recent]
 
@@ -41,7 +44,7 @@ class History:
         The history does not say which application has a release, nor whether a failed run has left its release. A recovery does not count.
         """
         found: set[str] = set()
-        for run in reversed([run for run in self._runs if run["operation"] != "recover"]):
+        for run in reversed([run for run in self._ended_later if run["operation"] != "recover"]):
             releases = _releases_of(run)
             found |= releases
             if run["outcome"] == "succeeded" and len(releases) >= applications:

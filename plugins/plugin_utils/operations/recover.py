@@ -144,6 +144,8 @@ def plan(
         if hosts and newer_release and not (survivors or options["from_source"]):
             # The waiting tasks and the database may need the newer code.
             problem = f"{name} has lost all its hosts, and a run after the backup has deployed or tried the release {newer_release}."
+            if commit := manifest.get("applications", {}).get(name, {}).get("commit"):
+                problem += f" That may be other code than the backup's commit {commit}."
             raise RefusedError(f"{problem}\n{FROM_SOURCE.format(name)} {UNCHANGED}")
         if hosts and not options["from_source"] and (check or not survivors):
             version = _saved_version(name, sources[hosts[0]], manifest)
