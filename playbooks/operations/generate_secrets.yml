@@ -22,7 +22,7 @@
         # Ansible's default inventory is unrelated to secrets_inventory. `celery-stack secrets` replaces it with localhost.
         sources: "{{ ansible_inventory_sources if secrets_inventory | default('') == '' or 'localhost,' in ansible_inventory_sources
           else [] }}"
-        # A run that goes on has loaded the inventory's files, and would not see an edit. Its preflight advises `celery-stack secrets`.
+        # An importing playbook has already loaded the inventory, and would miss an edit. Its preflight advises `celery-stack secrets`.
         survey: "{{ __secrets_listed_only is not defined }}"
       register: __secrets
 

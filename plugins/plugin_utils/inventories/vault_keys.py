@@ -35,7 +35,7 @@ def decrypt(ciphertext: bytes, secrets: Sequence[tuple[str, Any]]) -> tuple[byte
 
 
 def default_key(secrets: Sequence[tuple[str, Any]]) -> Key | None:
-    """Return the key for new content: that of Ansible's `vault_encrypt_identity`, or else the only password. None without passwords.
+    """Return the key for new content: the key for Ansible's `vault_encrypt_identity`, or else the only password. None without passwords.
 
     Raises:
         UndecidedKeyError: if several passwords remain, or none has that identity.
@@ -44,7 +44,7 @@ def default_key(secrets: Sequence[tuple[str, Any]]) -> Key | None:
         return None
     labels = sorted({label for label, _ in secrets})
     identity = constants.config.get_config_value("DEFAULT_VAULT_ENCRYPT_IDENTITY")
-    # A password from a prompt or a file has no label, and may be that of any identity.
+    # A password from a prompt or a file has no label, and may belong to any identity.
     if identity and labels != [constants.DEFAULT_VAULT_IDENTITY]:
         secrets = [(label, secret) for label, secret in secrets if label == identity]
     if not secrets:
