@@ -61,6 +61,7 @@ FILTERS: dict[str, Callable[..., object]] = {
     "setting_of": hostvars.variable_of,
     "_hosts": play_hosts.hosts_of,
     "_switch_order": play_hosts.switch_order,
+    "_batch_sizes": play_hosts.batch_sizes,
     "applications": topology.applications,
     "assigned_hosts": topology.assigned_hosts,
     "machines": topology.machines,

@@ -2,9 +2,10 @@
 
 import itertools
 import random
+from collections import Counter
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.play_hosts import switch_order
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.play_hosts import batch_sizes, switch_order
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import rollout
 
 NAMES = ["host1", "host2", "host3"]
@@ -149,28 +150,51 @@ def fleet_of(sizes):
     return {host: {"__celery_app_checked": {"queues": own, "runs_workers": True, "current": OLD}} for host, own in queues.items()}
 
 
+def batches_of(hostvars):
+    groups = {"celery_worker": list(hostvars)}
+    order = iter(switch_order(groups, hostvars))
+    return [list(itertools.islice(order, size)) for size in batch_sizes(groups, hostvars)]
+
+
 @pytest.mark.parametrize("seed", range(30))
-def test_no_default_batch_has_all_hosts_of_a_queue(seed):
+def test_default_batch_has_at_most_a_quarter_of_the_running_hosts_of_a_queue(seed):
     generator = random.Random(seed)
-    sizes = {f"queue{number}": generator.choice((1, 2, 2, 3, 7)) for number in range(generator.randint(4, 12))}
-    hostvars = fleet_of(sizes | {"large": 4})
+    checks = {
+        f"host{number}": {
+            "application": generator.choice(("shop", "blog")),
+            "queues": generator.sample(("default", "mail", "pay", "pdf"), generator.randint(0, 3)),
+            "runs_workers": generator.random() < 0.8,
+            "new_revision": generator.random() < 0.5,
+        }
+        for number in range(generator.randint(8, 60))
+    }
 
-    _, *order = switch_order({"celery_worker": list(hostvars)}, hostvars)
+    def consumers(hosts):
+        running = [checks[host] for host in hosts if checks[host]["runs_workers"]]
+        return Counter((check["application"], queue) for check in running for queue in check["queues"])
 
-    size = len(hostvars) // 4
-    for start in range(0, len(order), size):
-        queues = [host.partition("-")[0] for host in order[start : start + size]]
-        assert not [queue for queue, total in sizes.items() if queues.count(queue) == total > 1]
+    batches = batches_of({host: {"__celery_app_checked": check} for host, check in checks.items()})
+
+    assert sorted(itertools.chain(*batches)) == sorted(checks)
+    for batch in batches:
+        assert len(batch) <= len(checks) // 4
+        assert all(count <= max(consumers(checks)[queue] // 4, 1) for queue, count in consumers(batch).items())
 
 
-def test_active_hosts_of_a_queue_are_spread_across_the_switch_order_despite_new_hosts():
-    hostvars = fleet_of({"pay": 8, "web": 8})
-    for number in range(2, 8):
-        hostvars[f"pay-{number:02}"]["__celery_app_checked"] |= {"runs_workers": False, "current": ""}
+@pytest.mark.parametrize(
+    ("sizes", "expected"),
+    [({"mail": 7}, [1] * 7), ({"mail": 30}, [1, 7, 7, 7, 7, 1]), ({"mail": 4, "pay": 4, "pdf": 4}, [1, 3, 3, 3, 2])],
+)
+def test_default_batches_are_one_host_and_then_a_quarter_of_the_hosts(sizes, expected):
+    assert list(map(len, batches_of(fleet_of(sizes)))) == expected
 
-    order = switch_order({"celery_worker": list(hostvars)}, hostvars)
 
-    assert order.index("pay-01") - order.index("pay-00") >= len(order) // 4
+def test_hosts_of_another_application_do_not_enlarge_the_batches_of_a_rollback():
+    skipped = {f"blog{number}": {"__celery_app_checked": {"skipped": True}} for number in range(8)}
+
+    batches = batches_of(fleet_of({"mail": 2, "pay": 2}) | skipped)
+
+    assert [len(set(batch) - set(skipped)) for batch in batches[:4]] == [1, 1, 1, 1]
 
 
 @pytest.mark.parametrize("sizes", [{"mail": 2, "reports": 5}, {"mail": 12}])

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
+
+Hostvars = Mapping[str, Mapping[str, Any]]
 
 #: The results of the check that make a host a better canary, most important first. A host whose test has not passed precedes the others,
 #: so that a repeated deploy stops there again.
 _SWITCHES_EARLIER = ("runs_workers", "current", "untested", "new_revision")
-#: The smallest number of hosts for which a default batch, a quarter of them, has more than one host.
-_BATCHED_FROM = 8
+_SWITCHING = "celery_worker:celery_beat"
 
 
 def hosts_of(groups: Mapping[str, Sequence[str]], pattern: str) -> list[str]:
@@ -25,32 +26,47 @@ def hosts_of(groups: Mapping[str, Sequence[str]], pattern: str) -> list[str]:
     return [host for host in included if host not in excluded] or ["!all"]
 
 
-def switch_order(groups: Mapping[str, Sequence[str]], hostvars: Mapping[str, Mapping[str, Any]] | None) -> list[str]:
+def switch_order(groups: Mapping[str, Sequence[str]], hostvars: Hostvars | None) -> list[str]:
     """Return the worker and beat hosts whose next revision this run has checked, in the order in which they switch.
 
     Ansible forms its batches before it drops unreachable hosts. Without `hostvars`, as for --list-hosts, all hosts are returned.
     """
-    hosts = hosts_of(groups, "celery_worker:celery_beat")
     if hostvars is None:
-        return hosts
-    checks = {host: hostvars[host].get("__celery_app_checked") for host in hosts if host in hostvars}
-    reached = {host: check for host, check in checks.items() if check is not None}
-    order = _spread(reached) if len(reached) >= _BATCHED_FROM else sorted(reached)
-    return sorted(order, key=lambda host: [not reached[host].get(key) for key in _SWITCHES_EARLIER]) or ["!all"]
+        return hosts_of(groups, _SWITCHING)
+    return [host for batch in _batches(groups, hostvars) for host in batch] or ["!all"]
 
 
-def _spread(checks: Mapping[str, Mapping[str, Any]]) -> list[str]:
-    """Sort hosts so that the consumers of each queue are far apart, and no batch has all of them.
+def batch_sizes(groups: Mapping[str, Sequence[str]], hostvars: Hostvars) -> list[int]:
+    """Return the default batches of `switch_order`, as the `serial` of a play."""
+    return [len(batch) for batch in _batches(groups, hostvars)] or [1]
 
-    A host with several queues is placed by the queue that has the fewest hosts. No order helps a queue that has only one host.
-    """
-    consumers: dict[tuple[str, str], list[str]] = defaultdict(list)
-    # A new or drained host consumes nothing yet, and switches last.
-    for host in sorted(host for host, check in checks.items() if check.get("runs_workers")):
-        for queue in set(checks[host].get("queues", ())):
-            consumers[checks[host].get("application", ""), queue].append(host)
-    places: dict[str, tuple[float, tuple[str, str]]] = {}
-    for queue, hosts in sorted(consumers.items(), key=lambda item: (len(item[1]) == 1, len(item[1]), item[0])):
-        for position, host in enumerate(hosts):
-            places.setdefault(host, ((position + 0.5) / len(hosts), queue))
-    return sorted(checks, key=lambda host: (places.get(host, (0.5, ("", ""))), host))
+
+def _batches(groups: Mapping[str, Sequence[str]], hostvars: Hostvars) -> Iterator[list[str]]:
+    """Yield one host, and then batches with at most a quarter of all hosts and of each queue's hosts."""
+    found = {host: hostvars[host].get("__celery_app_checked") for host in hosts_of(groups, _SWITCHING) if host in hostvars}
+    checks = {host: check for host, check in found.items() if check is not None}
+    queues = {host: _served_queues(check) for host, check in checks.items()}
+    consumers = Counter(queue for served in queues.values() for queue in served)
+    waiting = sorted(checks, key=lambda host: ([not checks[host].get(key) for key in _SWITCHES_EARLIER], host))
+    size = 1
+    while waiting:
+        batch: list[str] = []
+        room = {queue: _quarter(count) for queue, count in consumers.items()}
+        for host in waiting:
+            if len(batch) < size and all(room[queue] for queue in queues[host]):
+                batch.append(host)
+                room |= {queue: room[queue] - 1 for queue in queues[host]}
+        yield batch
+        waiting = [host for host in waiting if host not in batch]
+        size = _quarter(len(checks))
+
+
+def _served_queues(check: Mapping[str, Any]) -> set[tuple[str, str]]:
+    """Return the application and the name of each queue that a host serves. A new or drained host serves none."""
+    if not check.get("runs_workers"):
+        return set()
+    return {(check.get("application", ""), queue) for queue in check.get("queues", ())}
+
+
+def _quarter(count: int) -> int:
+    return max(count // 4, 1)

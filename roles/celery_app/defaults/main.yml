@@ -139,7 +139,7 @@ celery_app_deploy_commands: []
 # them on one host, with the active release, before it switches releases.
 celery_app_rollback_commands: []
 # Number of hosts that switch to a new revision at a time, as a number, a percentage (`50%`) or a list of batch sizes. By default, one host
-# switches first, and then a quarter of the hosts at a time, rounded down.
+# switches first, and then a quarter of the hosts at a time, but at most a quarter of each queue's hosts.
 celery_app_deploy_serial: [1, 25%]
 # Seconds for which a deploy watches each host's tasks after a switch to a new release. With `0`, it compares only the first runs, which
 # catches frequent tasks.

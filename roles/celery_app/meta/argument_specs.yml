@@ -277,7 +277,7 @@ argument_specs:
       celery_app_deploy_serial:
         description: >-
           Number of hosts that switch to a new revision at a time, as a number, a percentage (C(50%)) or a list of batch sizes. By default,
-          one host switches first, and then a quarter of the hosts at a time, rounded down.
+          one host switches first, and then a quarter of the hosts at a time, but at most a quarter of each queue's hosts.
         type: raw
         default: [1, 25%]
       celery_app_deploy_broken_tasks:
