@@ -34,6 +34,7 @@ degraded: {description: "A fault that needs no restart, such as full memory, or 
 locked_out: {description: Whether the fault is that the server rejects the administrator's passwords., returned: success, type: bool}
 state_removed: {description: Whether a Sentinel's damaged state file was moved away., returned: success, type: bool}
 users: {description: 'The change (added, changed or removed) of each affected user.', returned: success, type: dict}
+emptied: {description: The databases of the cache that change their owner., returned: success, type: list, elements: int}
 """
 
 import os
@@ -88,6 +89,7 @@ class Preparation:
         self.degraded = degradation(health.client) if health.client and not self.is_sentinel else ""
         self.changed = self.state_removed = self.users_changed = False
         self.users: dict[str, str] = {}
+        self.emptied: list[int] = []
 
     def _at_previous_address(self, systemd: Systemd) -> Client | None:
         """Return a connection to a healthy server that does not listen on the inventory's address yet."""
@@ -143,9 +145,11 @@ class Preparation:
         if self.arguments["base_copy"] and self.existing.has_user_directives:
             self.write(self.arguments["base_copy"], COPY_HEADER.format(self.arguments["base"]) + "\n".join([*self.existing.lines(), ""]))
         self.store_users(text, set(wanted), managed - set(wanted), others)
-        if self.arguments.get("owners") is not None and self.client and live and not self.check:
+        if self.arguments.get("owners") is not None and self.client and live:
             before = {name: rules for name, rules in live.items() if name in managed}
-            cache_owners.apply_users(self.client, before, wanted, self.arguments["owners"])
+            self.emptied = cache_owners.databases_to_empty(before, wanted, self.arguments["owners"])
+            if not self.check:
+                cache_owners.apply_users(self.client, before, wanted, self.arguments["owners"])
         for warning in warnings:
             self.module.warn(warning)
 
@@ -343,7 +347,7 @@ def main() -> None:
         module.fail_json(msg=f"The configuration of {service} was not changed. {error}")
     configured = preparation.managed or preparation.in_use()
     health = {"fault": preparation.fault, "degraded": preparation.degraded, "locked_out": preparation.fault == LOCKED_OUT}
-    files: dict[str, Any] = {"state_removed": preparation.state_removed, "users": preparation.users}
+    files: dict[str, Any] = {"state_removed": preparation.state_removed, "users": preparation.users, "emptied": preparation.emptied}
     if module.check_mode and preparation.users_changed:
         # Omit the content, which a verbose run would print.
         files[pending_files.NAME] = [{"path": preparation.acl, "state": "file", "content": None}]

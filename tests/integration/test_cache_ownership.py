@@ -64,12 +64,14 @@ class Cache:
         params["owners"] = self.site.value("__redis.cached_applications")
         state = {"ActiveState": "active" if self.is_running else "inactive"}
         systemd = SimpleNamespace(manages=lambda _: self.is_running, show=lambda _: state)
-        Preparation(SimpleNamespace(params=params, check_mode=check, warn=print), systemd).run()
+        preparation = Preparation(SimpleNamespace(params=params, check_mode=check, warn=print), systemd)
+        preparation.run()
         if not self.is_running:
             self.config.write_text(settings)
             process = subprocess.Popen(["redis-server", self.config], cwd=self.folder, stdout=subprocess.DEVNULL)
             self.stack.callback(self.stack.enter_context(process).kill)
             self.is_running = wait_for("the cache", lambda: is_listening(self.port), every=0.01)
+        return preparation.emptied
 
     def refusals(self, applications, **main):
         cache = self.inventory(applications, **main).value("__redis.inspected_cache") | {"config": str(self.config)}
@@ -198,12 +200,34 @@ def test_application_that_moves_from_database_0_leaves_no_values_there(cache):
     assert cache.login("billing", 0, SECRET + "billing").keys() == []
 
 
+def test_custom_users_keys_in_database_0_are_not_emptied_unasked(cache):
+    cache.deploy({"billing": None}, redis_users=OWN_USERS)
+    own = cache.login("shop-cache", 0)
+    own.set("shop-cache:session", 1)
+
+    cache.deploy({"orders": 0}, redis_users=OWN_USERS)
+    (refusal,) = cache.refusals({"orders": None}, redis_users=OWN_USERS)
+
+    assert own.get("shop-cache:session") == b"1"
+    assert refusal == "Cache: Database 0 would be emptied because an application leaves it, but some keys may belong to locks, shop-cache."
+
+
+def test_run_without_the_hosts_of_an_application_may_not_move_its_cache(cache):
+    cache.deploy({"orders": 4})
+    limit = {"ansible_limit": "one", "ansible_play_hosts_all": ["one"]}
+
+    (refusal,) = cache.refusals({"orders": 5}, **limit)
+
+    assert "orders would be confined to database 5, but --limit excludes its hosts orders1" in refusal
+    assert cache.refusals({"orders": 4}, **limit) == cache.refusals({"orders": 5}) == []
+
+
 def test_check_mode_empties_nothing(cache):
     cache.deploy({"orders": None})
     orders = cache.of("orders")
     orders.set("page", "order")
 
-    cache.deploy({"shop": 3}, check=True)
+    assert cache.deploy({"shop": 3}, check=True) == [3]
 
     assert orders.get("page") == b"order"
 

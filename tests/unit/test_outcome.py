@@ -188,6 +188,10 @@ def test_redis_restart_is_planned_with_its_reason_and_impact(calls, broker, impa
             ["remove the user old of redis-server.service", QUIET],
         ),
         (
+            [("redis_prepare", REDIS, {"configured": True, "emptied": [3]})],
+            ["change the owner of database 3 of redis-server.service, with the loss of its cached values", QUIET],
+        ),
+        (
             [("rabbitmq_restart", RABBITMQ | {"cluster": [*"abc"]}, {"done": "restarted", "because": ["a.conf"]})],
             ["restart rabbitmq-server.service (a.conf), one node at a time, without a pause of tasks"],
         ),

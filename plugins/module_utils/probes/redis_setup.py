@@ -170,6 +170,14 @@ def takeover_effects(arguments: dict[str, Any], existing: Existing) -> dict[str,
     return {}
 
 
+def database_refusals(client: Client, cache: dict[str, Any]) -> Iterator[str]:
+    """Yield a sentence for each client or key of the cache that the inventory's databases would harm."""
+    live = live_users(client)
+    yield from cache_owners.refusals(client, live, cache["owners"], cache["databases"])
+    yield from cache_owners.shared_database_refusals(client, live, cache["owners"], cache["custom_users"])
+    yield from cache_owners.partial_run_refusals(live, cache["owners"], cache["excluded_hosts"])
+
+
 def change_effects(module: AnsibleModule) -> dict[str, list[Any]]:
     """Return the effects of the inventory's port, addresses, TLS and databases on the clients of the deployed Redis and its cache."""
     arguments, cache = module.params, module.params["cache"]
@@ -186,7 +194,7 @@ def change_effects(module: AnsibleModule) -> dict[str, list[Any]]:
             preview = Preview(client, listener, arguments["own_users"])
             report, refusals = list(preview.report()), preview.refusals()
             if variable == "redis_cache_port":
-                misplaced = list(cache_owners.refusals(client, live_users(client), cache["owners"], cache["databases"]))
+                misplaced = list(database_refusals(client, cache))
                 report, refusals = report + misplaced, refusals + misplaced
         except (OSError, RedisError) as error:
             # The clients cannot be listed. Continue if the listener is unchanged, so that a run can still repair a faulty server.

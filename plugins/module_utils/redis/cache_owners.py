@@ -13,6 +13,8 @@ from .client import Client
 from .lockouts import MOST_NAMES, other_clients
 
 SELECT = "+select|"
+#: Every connection starts in this database, so Redis cannot reserve it for a user.
+SHARED = 0
 #: The commands that a client sends while it logs in. A new connection is still in database 0 at that time.
 LOGIN_COMMANDS = ("auth", "hello", "client|", "ping")
 
@@ -20,6 +22,23 @@ LOGIN_COMMANDS = ("auth", "hello", "client|", "ping")
 def _selectable(rules: Sequence[str]) -> set[int]:
     """Return the databases to which rules confine a user; none if they do not confine it."""
     return {int(rule.removeprefix(SELECT)) for rule in rules if rule.startswith(SELECT)}
+
+
+def _moved(before: Users, wanted: Users) -> list[str]:
+    """Return the users whose databases change."""
+    return [name for name in sorted({*before, *wanted}) if _selectable(before.get(name, ())) != _selectable(wanted.get(name, ()))]
+
+
+def databases_to_empty(before: Users, wanted: Users, applications: Collection[str]) -> list[int]:
+    """Return the databases that change their owner. `apply_users` describes the arguments."""
+    old = {name: _selectable(rules) for name, rules in before.items()}
+    new = {name: _selectable(rules) for name, rules in wanted.items()}
+    moved = _moved(before, wanted)
+    # An application that enters the shared database does not become the owner of its keys.
+    entered = {number for name in moved if name in applications for number in new[name]} - {SHARED}
+    left = {number for name in moved if len(old.get(name, ())) == 1 for number in old[name]}
+    kept = {number for name in applications if name not in moved for number in new.get(name, ())}
+    return sorted((entered | left) - kept)
 
 
 def apply_users(client: Client, before: Users, wanted: Users, applications: Collection[str]) -> None:
@@ -35,17 +54,10 @@ def apply_users(client: Client, before: Users, wanted: Users, applications: Coll
         OSError: if the connection fails.
         RedisError: if the server refuses a command.
     """
-    old = {name: _selectable(rules) for name, rules in before.items()}
-    new = {name: _selectable(rules) for name, rules in wanted.items()}
-    moved = [name for name in sorted(old | new) if old.get(name, set()) != new.get(name, set())]
-    entered = {number for name in moved if name in applications for number in new[name]}
-    left = {number for name in moved if len(old.get(name, ())) == 1 for number in old[name]}
-    kept = {number for name in applications if name not in moved for number in new.get(name, ())}
-
     commands: list[Sequence[str | int]] = [("ACL", "SETUSER", name, "reset", *rules) for name, rules in wanted.items()]
     # Disconnect these users, because a connection stays in its database, even if its user may no longer select it.
-    commands += [("CLIENT", "KILL", "USER", name) for name in moved if name in wanted]
-    for number in sorted((entered | left) - kept):
+    commands += [("CLIENT", "KILL", "USER", name) for name in _moved(before, wanted) if name in wanted]
+    for number in databases_to_empty(before, wanted, applications):
         commands += [("SELECT", number), ("FLUSHDB", "ASYNC")]
     client.pipeline([("MULTI",), *commands, ("EXEC",)])
 
@@ -62,7 +74,7 @@ def refusals(client: Client, live: Users, owners: Mapping[str, int], allowed: Ma
     strays: dict[tuple[str, int], list[str]] = {}
     for connection in other_clients(client):
         user, number = connection["user"], int(connection["db"])
-        is_logging_in = number == 0 and connection["cmd"].startswith(LOGIN_COMMANDS)
+        is_logging_in = number == SHARED and connection["cmd"].startswith(LOGIN_COMMANDS)
         if user in allowed and number not in allowed[user] and not is_logging_in:
             strays.setdefault((user, number), []).append(connection["addr"].rpartition(":")[0])
     for (user, number), addresses in sorted(strays.items()):
@@ -74,8 +86,24 @@ def refusals(client: Client, live: Users, owners: Mapping[str, int], allowed: Ma
     owned = {number for numbers in map(_selectable, live.values()) if len(numbers) == 1 for number in numbers}
     keyspace = client.info("keyspace")
     for application, number in sorted(owners.items()):
-        if others and number != 0 and number not in owned and f"db{number}" in keyspace:
+        if others and number != SHARED and number not in owned and f"db{number}" in keyspace:
             yield (
                 f"Database {number} would be emptied and reserved for {application}, but its keys may belong to {', '.join(others)}. "
                 f"Set celery_app_cache_database for {application} to another number."
             )
+
+
+def shared_database_refusals(client: Client, live: Users, owners: Mapping[str, int], others: Collection[str]) -> Iterator[str]:
+    """Yield a sentence if an application leaves the shared database, and the keys there may belong to the `others` users too."""
+    is_left = SHARED not in owners.values() and any(_selectable(rules) == {SHARED} for rules in live.values())
+    users = sorted(name for name in others if name in live)
+    if is_left and users and f"db{SHARED}" in client.info("keyspace"):
+        yield f"Database {SHARED} would be emptied because an application leaves it, but some keys may belong to {', '.join(users)}."
+
+
+def partial_run_refusals(live: Users, owners: Mapping[str, int], excluded: Mapping[str, Sequence[str]]) -> Iterator[str]:
+    """Yield a sentence for each application that the run confines to a database. `excluded` has its hosts outside --limit."""
+    for application, number in sorted(owners.items()):
+        hosts = excluded.get(application)
+        if hosts and application in live and number != SHARED and _selectable(live[application]) != {number}:
+            yield f"{application} would be confined to database {number}, but --limit excludes its hosts {escaped_list(hosts, MOST_NAMES)}."

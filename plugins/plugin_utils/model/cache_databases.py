@@ -9,10 +9,10 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterator, Mapping
 
+from ...module_utils.redis.cache_owners import SHARED
+
 #: All databases of the instance.
 DATABASES = range(16)
-#: Every connection starts in this database, so Redis cannot reserve it for a user.
-SHARED = 0
 #: The databases that can be derived from an application's name. The first two are reserved for URLs that teams write themselves.
 BY_NAME = DATABASES[2:]
 

@@ -446,6 +446,7 @@ class Redis(Section):
         """The option `cache` of the module redis_inspect; empty if this host has no cache."""
         if not self.has_cache:
             return {}
+        site = self.model.site
         return {
             "service": self.cache_service,
             "port": self.settings.number("redis_cache_port"),
@@ -453,6 +454,8 @@ class Redis(Section):
             "acl": self.cache_acl,
             "owners": self.cache_owners,
             "databases": self.cache_databases_by_user,
+            "custom_users": [user["name"] for user in of_purpose(self.users, "cache")],
+            "excluded_hosts": {one.name: sorted({*one.hosts} & {*site.excluded_hosts}) for one in site.applications},
         }
 
     # Backups

@@ -129,6 +129,8 @@ def _acl(call: Call) -> Iterator[Effect]:
     # List the users only for a server that was already configured. A new server loads all its users when it starts.
     if call.result.get("configured"):
         yield from _named("user", call.result.get("users", {}), call.service)
+    for number in call.result.get("emptied", ()):
+        yield Effect("change", f"the owner of database {number} of {call.service}", impact="cache")
 
 
 def _redis_live(call: Call) -> Iterator[Effect]:
