@@ -106,6 +106,7 @@ from typing import Any
 from ansible.module_utils.basic import missing_required_lib
 
 from ..module_utils.host import pending_files
+from ..module_utils.host.cache_expiry import remove_old_caches
 from ..module_utils.host.private_environment import secret_values, take_environment, without_secrets
 from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.releases.failed_builds import record_failure
@@ -214,6 +215,9 @@ def main() -> None:
                 options["explain_pip"] = lambda reason: result.update(pip_reason=without_secrets(reason, secrets))
             for warning in build(path, Path(module.params["archive"]), environment=environment, warn=warn, **options):
                 warn(warning)
+            # An application's switch removes the old caches, but a host with only monitoring tools has no switch.
+            if link:
+                remove_old_caches()
         if link:
             changed |= choose(path, Path(link), module.check_mode, module.warn)
     except UploadNeeded:
