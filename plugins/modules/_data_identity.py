@@ -27,6 +27,7 @@ live: {description: "For each broker of this host except a Redis replica, the ID
 record: {description: The host's record., returned: always, type: dict}
 runs: {description: The runs in the audit log., returned: always, type: list}
 can_encrypt: {description: Whether C(age) is installed., returned: always, type: bool}
+drained: {description: Whether the host is drained., returned: always, type: bool}
 """
 
 import json
@@ -38,7 +39,7 @@ from typing import Any
 from ..module_utils.backups import data_identity
 from ..module_utils.host import audit_log
 from ..module_utils.host.checks_layout import SETTINGS
-from ..module_utils.host.systemd_units import replace_file
+from ..module_utils.host.systemd_units import DRAINED, replace_file
 from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.rabbitmq.cli import Rabbit, RabbitError, registered_names
 from ..module_utils.redis.client import SERVER, RedisError, connect
@@ -82,7 +83,8 @@ def main() -> None:
     if params["record"] and not module.check_mode:
         replace_file(path, json.dumps(params["record"], indent=1, sort_keys=True) + "\n")
     runs = audit_log.Store(params["directory"] or audit_log.DIRECTORY).history_with_purges() if params["history"] else []
-    module.exit_json(changed=False, live=live, record=data_identity.read_record(path), runs=runs, can_encrypt=bool(shutil.which("age")))
+    host = {"can_encrypt": bool(shutil.which("age")), "drained": Path(DRAINED).exists()}
+    module.exit_json(changed=False, live=live, record=data_identity.read_record(path), runs=runs, **host)
 
 
 if __name__ == "__main__":

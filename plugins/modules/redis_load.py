@@ -26,7 +26,7 @@ queues: {description: The number of the backup's tasks by application and queue.
 added: {description: "The numbers that were added, by the decision for a task or the kind of a key.", returned: success, type: dict}
 omitted: {description: "The numbers of tasks and dead letters that were left out, by reason.", returned: success, type: dict}
 pauses: {description: "The queues whose pause is restored, by application.", returned: success, type: dict}
-overdue: {description: The names of the RedBeat entries that are overdue., returned: success, type: list}
+overdue: {description: The names of the RedBeat entries whose overdue run is skipped., returned: success, type: list}
 left_out: {description: "The C(count) and some C(examples) of the applications' keys that are missing from an intact database.",
   returned: success, type: dict}
 """

@@ -4,7 +4,7 @@ import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.formats.text import PURGED_LINE, REPLAYED_LINE, TASKS_LINE
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.audit_log import Store
 from ansible_collections.celery_platform.stack.plugins.module_utils.remote import commands
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import restore
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import backup, restore
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.options import RefusedError
 
 MASTER = {"rank": 1, "replicas": 0}
@@ -26,6 +26,7 @@ def plan(runs=(), live="", roles=None, dead_letters=False, on_rabbitmq=(), saved
         groups={"redis": redis, "celery_worker": ["a"]},
         applications=[{"name": "shop", "hosts": ["a"], "queues": ["mail", "batch"]}],
         on_rabbitmq=on_rabbitmq,
+        now=0,
     )
 
 
@@ -55,6 +56,28 @@ def test_restore_applies_the_history_format_of_0_10_0():
     assert (found["selection"]["revoked"], found["pauses"]) == ({"shop": ["one", "two"]}, {"shop": ["batch"]})
 
 
+@pytest.mark.parametrize(("drained", "is_made_up"), [((), False), (("a",), False), (("a", "b"), True)])
+def test_overdue_periodic_task_is_made_up_only_if_all_beats_were_drained_at_the_backup(drained, is_made_up):
+    answers = {host: {"live": {"redis": {"0": ""}}, "drained": host in drained} for host in "ab"}
+    site = {"roles": {"a": MASTER}, "answers": answers, "groups": {"redis": ["a"], "celery_beat": ["a", "b"]}}
+    site["applications"] = [{"name": "shop", "hosts": ["a", "b"], "queues": []}]
+    planned = backup.plan({}, **site, losses=[], now=100, deployment="", folder="/backups", persistent=True, uploads=False)
+    saved = {"broker": "redis", "commit": "", "pauses": {}, "runs": {"billing": [50, 150], "monthly": [60, 900]}}
+    results = {"redis": {"a": {"saved": {}}}, "rabbitmq": {}, "redis_path": ""}
+    results["described"] = {"a": {"described": saved, "problems": [], "parts": {}, "saved": {}}}
+    manifest = backup.combine({}, planned=planned, data={"redis": "old"}, applications=site["applications"], **results)["manifest"]
+    decrypted = {"manifest": manifest, "files": [restore.REDIS_FILE]}
+    options = {"application": None, "dead_letters": False}
+
+    found = restore.plan(options, **site, file="backup", decrypted=decrypted, on_rabbitmq=[], now=200)
+
+    assert list(found["jobs"]["b"]["runs"]) == (["billing", "monthly"] if is_made_up else ["monthly"])
+    assert found["selection"]["running_beats"] == ([] if is_made_up else ["shop"])
+    facts = {"file": "backup", "others": [], "queues": {}, "manifest": manifest, "applications": [], "now": 200, "check": True}
+    report = restore.report(options, planned=found, loaded={}, restored={}, **facts)
+    assert ("wait for their next time: billing." in report["text"]) != is_made_up
+
+
 def test_backup_without_an_id_restores_schedules_and_pauses_to_an_emptied_redis():
     assert plan(live="", id_="")["selection"]["reschedule"]
 
@@ -81,6 +104,7 @@ def test_restore_of_rabbitmq_detects_whether_redis_has_lost_the_results(live, ha
         groups={"redis": ["a"], "celery_worker": ["a"]},
         applications=[{"name": "shop", "hosts": ["a"], "queues": []}],
         on_rabbitmq=[],
+        now=0,
     )
 
     assert found["jobs"]["a"]["request"]["has_lost_results"] is has_lost_results
@@ -156,6 +180,7 @@ def test_countdowns_of_rabbitmq_are_restored_only_if_their_vhost_is_lost(live, i
         groups={"rabbitmq": ["a"], "celery_worker": ["a"]},
         applications=[{"name": "shop", "hosts": ["a"], "queues": ["mail"]}],
         on_rabbitmq=["shop"],
+        now=0,
     )
 
     situation = found["jobs"]["a"]["request"]["situation"]

@@ -11,6 +11,7 @@
       groups: "{{ groups }}"
       applications: "{{ __site.applications }}"
       on_rabbitmq: "{{ __site.rabbitmq_applications }}"
+      now: "{{ now().timestamp() }}"
     by_host: {answers: __data_answer}
   run_once: true
   register: __restore

@@ -38,6 +38,8 @@ class Selection:
     lost_databases: Mapping[str, bool] = field(default_factory=dict)
     #: The names of the applications in the inventory and in the backup.
     applications: Sequence[str] = ()
+    #: The applications whose beat may have sent tasks since the backup.
+    running_beats: Sequence[str] = ()
     revoked: Mapping[str, Sequence[str]] = field(default_factory=dict)
     replayed: Mapping[str, Sequence[str]] = field(default_factory=dict)
     purged: Mapping[str, Sequence[str]] = field(default_factory=dict)
@@ -145,7 +147,7 @@ class Merge:
         self.skipped: Counter[str] = Counter()
         #: The queues whose pause is copied, by application.
         self.pauses: dict[str, list[str]] = {}
-        #: The names of the RedBeat entries that are overdue, and the applications' keys that are missing from an intact database.
+        #: The names of the RedBeat entries whose overdue run is skipped, and the applications' keys that an intact database lacks.
         self.overdue: list[str] = []
         self.left_out: list[str] = []
         #: The decision for each task that is added.
@@ -339,12 +341,12 @@ class Merge:
         if not self._selection.has_lost(database, is_empty=database not in self._live_databases):
             self.left_out += map(_text, application_keys)
             application_keys = []
-        schedules = found[restored_keys.SCHEDULES]
+        schedules, running_beats = found[restored_keys.SCHEDULES], self._selection.running_beats
         return {
             restored_keys.REVOKES: keys.missing(found[restored_keys.REVOKES], merges=True),
             restored_keys.PAUSES: keys.missing(self._lasting_pauses(found[restored_keys.PAUSES])),
             restored_keys.CHORDS: keys.chords(found[restored_keys.CHORDS]),
-            restored_keys.SCHEDULES: (write for due_times in schedules for write in keys.entries(due_times, self.overdue)),
+            restored_keys.SCHEDULES: (write for key in schedules for write in keys.entries(key, running_beats, self.overdue)),
             restored_keys.APPLICATION_KEYS: keys.whole(application_keys),
             restored_keys.RESULTS: (write for page in self._result_keys() for write in keys.missing(page)),
         }

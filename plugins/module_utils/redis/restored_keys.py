@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
@@ -11,7 +12,7 @@ from itertools import compress, islice
 from ..formats import layout
 from .batches import MOST_REPLIES, Command, Write, read_all
 from .client import Client
-from .contents import OWN_PREFIX, application_of, prefix_of
+from .contents import OWN_PREFIX, application_of, parsed, prefix_of
 
 RESULTS, CHORDS, REVOKES, PAUSES, SCHEDULES = "results", "chords", "revokes", "pauses", "schedules"
 #: The keys that are never copied, and the keys that the applications have written for their own purposes, such as sessions.
@@ -136,10 +137,11 @@ class Keys:
         found = self._source("ZRANGE", key, 0, -1, "WITHSCORES")
         return dict(zip(found[::2], found[1::2], strict=True))
 
-    def entries(self, due_times: bytes, overdue: list[str]) -> Iterator[Write]:
+    def entries(self, due_times: bytes, running_beats: Collection[str], overdue: list[str]) -> Iterator[Write]:
         """Yield a write for each missing RedBeat entry.
 
-        Beat sends an entry that has been due since the backup once, as after an outage. Its name is added to `overdue`.
+        Beat sends an entry that has been due since the backup once, as after an outage. For an application in `running_beats`, such an
+        entry may have run, so it waits for its next time, and its name is added to `overdue`.
         """
         prefix, now = prefix_of(due_times), datetime.now(UTC)
         static = set(self._source("SMEMBERS", prefix + STATIC_NAMES))
@@ -155,6 +157,16 @@ class Keys:
                 if name in static:
                     write.append(("SADD", prefix + STATIC_NAMES, name))
                 # An entry with a negative score has ended.
-                if 0 <= float(score) <= now.timestamp():
+                if 0 <= float(score) <= now.timestamp() and application_of(due_times) in running_beats:
+                    write.append(("HSET", key, "meta", _with_last_run(self._source("HGET", key, "meta"), now)))
                     overdue.append(name.decode(errors="replace"))
                 yield write
+
+
+def _with_last_run(meta: bytes | None, moment: datetime) -> str:
+    """Return the field `meta` of an entry with another last run, which is a time in UTC (redbeat/decoder.py)."""
+    fields = {name: getattr(moment, name) for name in ("year", "month", "day", "hour", "minute", "second")}
+    saved = parsed(meta)
+    if not isinstance(saved, dict):
+        saved = {}
+    return json.dumps(saved | {"last_run_at": {"__type__": "datetime", "timezone": "UTC", **fields}})

@@ -71,6 +71,7 @@ def plan(
     Returns:
         `redis`, `rabbitmq`: the host that saves each broker; empty if the deployment has no such broker.
         `applications`: each application by the host that describes it.
+        `drained_beats`: the applications whose beat hosts are all drained.
         `time`, `deployment` and `path`: the identity of the backup.
         `location`: its place for the hosts' record; empty if it must not be recorded, and `warning` then says why.
         `check_text`: the report in check mode.
@@ -82,6 +83,7 @@ def plan(
         if groups.get(broker) and not host:
             raise RefusedError(f"No backup was created, because no host of {TITLES[broker]} answers. Run `{command('status')}`.")
     hosts = application_hosts(applications, groups.get("celery_beat", ()), groups.get("celery_worker", ()), answers)
+    running_beats = {host for host in groups.get("celery_beat", ()) if not answers.get(host, {}).get("drained")}
     location = ""
     if persistent:
         location = backup_location(folder)
@@ -93,6 +95,7 @@ def plan(
     )
     return sources | {
         "applications": {found[0]: name for name, found in hosts.items() if found},
+        "drained_beats": [application["name"] for application in applications if running_beats.isdisjoint(application["hosts"])],
         "time": int(now),
         "deployment": deployment,
         "path": f"{folder}/{file_name(int(now), deployment)}",
@@ -152,6 +155,8 @@ def combine(
             total = manifest["saved"].setdefault(name, {})
             total |= {kind: total.get(kind, 0) + count for kind, count in counts.items()}
     manifest["omitted"] += problems
+    manifest["drained_beats"] = list(planned["drained_beats"])
+    manifest["is_incomplete"] = bool(problems)
     # Record the queue lengths, because only Redis could read them from its dump. Other key prefixes may belong to other programs.
     in_redis = redis.get(planned["redis"], {}).get("queues", {})
     manifest["queues"] = {name: queues for name, queues in in_redis.items() if name in manifest["applications"]}

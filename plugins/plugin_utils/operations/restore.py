@@ -10,7 +10,7 @@ from typing import Any
 from ...module_utils.formats import recovery_rules as rules
 from ...module_utils.formats.layout import QUEUE_NAME
 from ...module_utils.formats.plain_layout import queue_of_list
-from ...module_utils.host.text import counted, duration, printable
+from ...module_utils.host.text import counted, duration, escaped_list, printable
 from ..commands import command
 from ..model.site import RESULTS_DATABASE
 from .backup import application_hosts, rabbitmq_host
@@ -85,6 +85,7 @@ def plan(
     groups: Mapping[str, Sequence[str]],
     applications: Sequence[Facts],
     on_rabbitmq: Sequence[str],
+    now: float,
 ) -> dict[str, Any]:
     """Decide what each host restores.
 
@@ -97,12 +98,14 @@ def plan(
         groups: the inventory's groups.
         applications: the deployment's applications.
         on_rabbitmq: the names of those that use RabbitMQ.
+        now: seconds since the epoch.
 
     Returns:
         `redis` and `selection`: the master and the argument of `redis_load`.
         `rabbitmq`: the host that lists the waiting tasks.
         `jobs` and `files`: the arguments of `_restore_application`, and the files to copy, by host.
         `pauses`: the queues that are paused again, by application.
+        `skipped_runs`: the periodic tasks that may have run since the backup, and wait for their next time.
         `without_history`: the applications that have lost all worker hosts since the backup, and so their later revokes.
         `omitted`: the parts that have no place in this deployment.
     """
@@ -119,6 +122,9 @@ def plan(
 
     only_letters = bool(options["dead_letters"])
     result: dict[str, Any] = {"redis": "", "rabbitmq": "", "jobs": {}, "files": {}, "pauses": {}, "without_history": []}
+    result["skipped_runs"] = []
+    # A beat that was drained for a replacement has sent nothing since the backup, so only its overdue runs are known to be missing.
+    drained_beats = manifest.get("drained_beats", ())
     result["omitted"] = [] if chosen else [name for name in files if name != REDIS_FILE and name.removesuffix(".jsonl") not in hosts]
     refusals = _refusals(manifest, on_rabbitmq, chosen)
     has_lost_results = False
@@ -128,6 +134,7 @@ def plan(
         result["selection"] = {"application": chosen, "only_dead_letters": only_letters, "reschedule": has_lost_tasks("redis")}
         result["selection"]["refusals"] = refusals
         result["selection"]["applications"] = sorted({*hosts, *manifest.get("applications", {})})
+        result["selection"]["running_beats"] = [name for name in result["selection"]["applications"] if name not in drained_beats]
         saved_id, databases = manifest.get("data", {}).get("redis", ""), recorded_places(answers, "redis")
         result["selection"]["lost_databases"] = {number: not is_intact(answers, "redis", saved_id, number) for number in databases}
         has_lost_results = not is_intact(answers, "redis", saved_id, RESULTS_DATABASE)
@@ -151,7 +158,9 @@ def plan(
         if saved:
             jobs[first] = {"application": name}
         if saved and not only_letters and has_lost_tasks(saved["broker"], name):
-            jobs |= {host: {"application": name, "runs": saved["runs"]} for host in hosts[name] if host in beats}
+            runs = {entry: (last, due) for entry, (last, due) in saved["runs"].items() if due > now or name in drained_beats}
+            result["skipped_runs"] += [entry for entry in saved["runs"] if entry not in runs]
+            jobs |= {host: {"application": name, "runs": runs} for host in hosts[name] if host in beats}
             pauses = history.pauses(name, saved["pauses"])
             jobs[first]["pauses"] = {queue: pause for queue, pause in pauses.items() if queue in application["queues"]}
             result["pauses"][name] = list(jobs[first]["pauses"])
@@ -209,9 +218,14 @@ def _outcome_lines(results: Sequence[Facts], check: bool) -> Iterator[str]:
         yield f"Skipped tasks and dead letters: {', '.join(f'{count} {SKIPPED[reason]}' for reason, count in omitted.items())}."
 
 
+def _periodic_lines(skipped: Sequence[str]) -> Iterator[str]:
+    if names := sorted(set(skipped)):
+        listed = escaped_list(names, MOST_SHOWN)
+        yield f"These periodic tasks may have run since the backup, so they wait for their next time: {listed}."
+        yield f"  Run one now: {command('periodic run NAME')}"
+
+
 def _redis_lines(loaded: Facts) -> Iterator[str]:
-    if overdue := loaded.get("overdue"):
-        yield f"{len(overdue)} RedBeat entries were due since the backup, and run once now: {', '.join(overdue[:MOST_SHOWN])}."
     if (left_out := loaded.get("left_out")) and left_out["count"]:
         examples = ", ".join(left_out["examples"])
         yield (
@@ -301,6 +315,7 @@ def report(
             f"WARNING: No worker host of {', '.join(planned['without_history'])} has survived, so the restore cannot know "
             f"what was revoked since the backup. Run `{command('revoke ID')}` for such a countdown, or it will run."
         )
+    lines += _periodic_lines([*planned["skipped_runs"], *redis.get("overdue", ())])
     lines += _redis_lines(redis)
     if not options["dead_letters"]:
         lines += _queue_lines({**redis.get("queues", {}), **queues}, applications, options["application"] or "")
