@@ -35,7 +35,7 @@ DOUBTFUL_HEADER = "celery_platform_restored"
 #: The exception and the error message of a dead letter with the reason RESTORED.
 RESTORED_EXCEPTION, RESTORED_MESSAGE = "Restored", "The task was in a backup, and may have run since"
 #: The end of that message for a task in a chord.
-CHORD_MESSAGE = ". A chord may wait for its replay anyway"
+CHORD_MESSAGE = ". If it is in a chord whose body has not run, that chord may wait for its replay"
 #: Seconds between the failure times of consecutive restored tasks. Dead letters are listed and replayed in the order of these times.
 ORDER_STEP = 1e-6
 FINAL_STATES = ("SUCCESS", "FAILURE", "REVOKED")
