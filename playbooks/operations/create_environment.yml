@@ -58,6 +58,6 @@
             {{ 'vault encrypt' | celery_platform.stack._command(__selector) }} inventories/{{ __name }}/group_vars/all/vault.yml
             {{ 'deploy --ask-vault-pass' | celery_platform.stack._command(__selector) }}
           {% if __source == 'production' %}
-            # Run `{{ 'backup' | celery_platform.stack._command(__selector) }}` daily. docs/runbooks/SaveAndRestore.md has the cron job.
+            # Run `{{ 'maintain' | celery_platform.stack._command(__selector) }}` daily, for the backup. See docs/how-to/maintenance.md.
           {% endif %}
           {% endif %}

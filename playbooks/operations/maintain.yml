@@ -81,13 +81,16 @@
   strategy: linear
   gather_facts: false
   tasks:
+    - name: Read the shared variables
+      ansible.builtin.import_role:
+        name: celery_platform.stack.site
+
     - name: Create the report
       celery_platform.stack._operation:
         name: maintain
         call: maintain.report
         facts:
-          recipients: "{{ (groups['redis'] | default([]) + groups['rabbitmq'] | default([])) | select('in', ansible_play_hosts)
-            | map('extract', hostvars) | map(attribute='redis_backup_recipients', default=[]) }}"
+          recipients: "{{ __site.backup_recipients | select('in', ansible_play_hosts) | map('extract', __site.backup_recipients) }}"
           check: "{{ ansible_check_mode }}"
         by_host:
           renewals: __pki_renewal

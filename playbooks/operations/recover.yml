@@ -89,7 +89,7 @@
     - name: Read the choices for the later steps
       ansible.builtin.set_fact:
         site_keep_release: "{{ celery_app_name | default('') not in __recover.built }}"
-        __recover_backs_up: "{{ hostvars[ansible_play_hosts | first].redis_backup_recipients | default([]) | length > 0 }}"
+        __recover_backs_up: "{{ __site.backup_recipients[ansible_play_hosts | first] | length > 0 }}"
 
 - name: Check all settings
   import_playbook: ../preflight.yml

@@ -10,7 +10,7 @@ from support.controller import Controller
 from support.released_site import borrow_environment, run
 
 PART = re.compile(r"^(\S.*?\S) +(?:\d+ min )?\d+ s(?:   \d+ changed)?$", re.MULTILINE)
-#: The secrets that docs/how-to/several-hosts.md lists under "Three hosts, with failover".
+#: The further secrets that three hosts with failover need.
 SECRETS = ("pki_ca_passphrase", "redis_replication_password", "redis_sentinel_password")
 HOSTS = """
 all:

@@ -183,3 +183,10 @@ def test_backup_that_a_ci_job_has_uploaded_is_not_reported_as_missing(tmp_path):
     record = {"deployed": NOW, "last": NOW, "location": backups.UPLOADED}
 
     assert backups.backup_health([record], str(tmp_path), HOUR, NOW, [])["summary"] == "Last backup: (0 s old), uploaded by a CI job"
+
+
+@pytest.mark.parametrize("name", ["redis_backup_recipients", "celery_platform_redis_backup_recipients"])
+def test_backup_recipients_are_found_with_and_without_the_prefix(tmp_path, name):
+    site = preflight.site(tmp_path, {"redis": ["data"], "celery_worker": ["app"]}, **{name: ["age1a"]})
+
+    assert site.value("__site.backup_recipients", "app") == {"data": ["age1a"]}

@@ -28,8 +28,9 @@ def source(tmp_path):
     return folder, repository.full_commit(folder, "HEAD~")[:12]
 
 
-def plan(source, commit, listings, queues=None, check=False, runs=(), last=0, **options):
+def plan(source, commit, listings, queues=None, check=False, runs=(), last=0, lacks=(), **options):
     manifest = {"time": TAKEN, "saved": {}, "applications": {"shop": {"commit": commit, "release": "a"}}}
+    manifest |= {"omitted": lacks, "is_incomplete": bool(lacks)}
     return recover.plan(
         {"file": None, "from_source": False, "accept_removed_queues": False} | options,
         file="backup-2027-01-01T000000Z.age",
@@ -55,6 +56,33 @@ def test_lost_application_is_built_from_the_backup_commit_without_changing_the_c
     assert (tmp_path / "built" / version["subdirectory"] / "version").read_text() == "1"
     assert (folder / "version").read_text() == "2"
     assert (planned["built"], planned["held"]) == (["shop"], ["a", "b"])
+
+
+def test_commit_that_no_local_branch_has_is_found(source, tmp_path):
+    folder, commit = source
+    branch = repository.git(folder, "branch", "--show-current")[0].strip()
+    repository.git(folder, "checkout", "--quiet", "--detach")
+    repository.git(folder, "branch", "--delete", "--force", branch)
+
+    version = plan(folder, commit, {"a": NEW})["versions"]["shop"]
+
+    repository.fetch(version["repository"], version["version"], tmp_path / "built")
+    assert (tmp_path / "built/backend/version").read_text() == "1"
+
+
+def test_rehearsal_checks_the_backup_commit_although_a_host_has_survived(source):
+    planned = plan(*source, {"a": DEPLOYED}, check=True)
+
+    assert (planned["built"], planned["versions"]["shop"]["version"][:12]) == (["shop"], source[1])
+
+
+def test_incomplete_backup_is_refused_unless_it_is_named(source):
+    lacks = ["the dead letters of shop"]
+
+    with pytest.raises(RefusedError, match=r"(?s)is incomplete. It lacks the dead letters of shop.*--file"):
+        plan(*source, {"a": NEW}, lacks=lacks)
+
+    assert plan(*source, {"a": NEW}, lacks=lacks, file="named")["built"] == ["shop"]
 
 
 def test_private_files_of_a_local_repository_are_private_in_its_checkout(source, tmp_path):

@@ -66,7 +66,7 @@ def fetch(repository: str, version: str, folder: Path) -> None:
         lock.unlink()
     git(folder, "init", "--quiet")
     git(folder, "config", "remote.origin.url", url)
-    _fetch_references(folder, version, variables)
+    _fetch_references(folder, url, version, variables)
 
     git(folder, "checkout", "--quiet", "--force", "--detach", _resolve(folder, version, url), variables=variables)
     git(folder, "submodule", "--quiet", "sync", "--recursive")
@@ -75,10 +75,12 @@ def fetch(repository: str, version: str, folder: Path) -> None:
     git(folder, "clean", "--quiet", "-ffd")
 
 
-def _fetch_references(folder: Path, version: str, variables: Mapping[str, str]) -> None:
+def _fetch_references(folder: Path, url: str, version: str, variables: Mapping[str, str]) -> None:
     references = ["+refs/heads/*:refs/fetched/*", "+refs/tags/*:refs/tags/*"]
     if version == "HEAD":
         references = ["+HEAD:refs/fetched/HEAD"]
+    elif url.startswith("file://") and re.fullmatch("[0-9a-f]{40}", version):
+        references.append(version)
     try:
         git(folder, "fetch", "--quiet", "--force", "--prune", "origin", *references, variables=variables)
     except OSError as error:

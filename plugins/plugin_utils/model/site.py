@@ -244,11 +244,16 @@ class Site(Section):
         return {broker: sorted(place for owner, place in places if owner == broker) for broker in ("redis", "rabbitmq")}
 
     @derived
+    def backup_recipients(self) -> dict[str, Any]:
+        """The value of `redis_backup_recipients` on each broker's host. Ansible's `hostvars` would miss the name with the prefix."""
+        hosts = (*self.settings.group("redis"), *self.settings.group("rabbitmq"))
+        return {host: self.settings.of_host(host, "redis_backup_recipients") or [] for host in hosts}
+
+    @derived
     def backup_packages(self) -> list[str]:
         """The packages that this host needs for a backup of RabbitMQ. The package mirror may be down when the backup is taken."""
         settings = self.settings
-        is_configured = any(settings.of_host(host, "redis_backup_recipients") for host in self.model.redis.backup_hosts)
-        if not is_configured:
+        if not any(self.backup_recipients.values()):
             return []
         if settings.host in settings.group("rabbitmq"):
             return ["age"]

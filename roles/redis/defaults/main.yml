@@ -89,7 +89,7 @@ redis_backup_upload_command: []
 # Seconds after which a backup is overdue, so that `celery-stack status` fails and the alert RedisBackupOverdue fires. The default is 26
 # hours, for daily backups. 0 disables both. Applies only if `redis_backup_recipients` is set.
 redis_backup_max_age: 93600
-# Path on the controller of the private key that `celery-stack restore` uses to decrypt a backup.
+# Path on the controller of the private key that `celery-stack restore` and `recover` use to decrypt a backup.
 redis_backup_identity: ~/.ssh/id_ed25519
 # Additional redis.conf settings, as a mapping of names to values. They override the role's settings. If you remove a setting, it returns to
 # its default at the next restart.

@@ -196,7 +196,7 @@ argument_specs:
         type: int
         default: 93600
       redis_backup_identity:
-        description: Path on the controller of the private key that C(celery-stack restore) uses to decrypt a backup.
+        description: Path on the controller of the private key that C(celery-stack restore) and C(recover) use to decrypt a backup.
         type: path
         default: ~/.ssh/id_ed25519
       redis_settings:

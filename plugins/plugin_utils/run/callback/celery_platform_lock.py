@@ -83,14 +83,17 @@ class CallbackModule(CallbackBase):
         failed, unreachable = any(stats.failures.values()), any(stats.dark.values())
         run_state.write(run_state.OUTCOME, "failed" if failed else "incomplete" if unreachable else "succeeded")
         self._show_outcome(stats)
-        if (failed or unreachable) and (note := run_state.read(run_state.FAILURE_NOTE)):
+        note = run_state.read(run_state.FAILURE_NOTE)
+        if (failed or unreachable) and note:
             self._display.error(note)
         if not (report := run_state.read(run_state.LOST_DATA)):
             return
         # Clear the text, because the callback `one_run` would print it again.
         run_state.write(run_state.LOST_DATA)
         if failed or unreachable:
-            self._display.error(f"{report.splitlines()[0]} Restore it after this command has succeeded.")
+            # The note of a failed recovery has its own advice.
+            advice = "" if note else " Restore it after this command has succeeded."
+            self._display.error(report.splitlines()[0] + advice)
             return
         sys.stdout.flush()
         self._display.display(f"\n{report}", stderr=True, caplevel=OUTPUT)
