@@ -1,7 +1,7 @@
 ---
 namespace: celery_platform
 name: stack
-version: 0.11.0
+version: 0.12.0
 readme: README.md
 authors: [The Celery Platform authors]
 description: Run Celery in production on Debian hosts, with Redis or RabbitMQ, sandboxed workers, monitoring and rolling deploys.

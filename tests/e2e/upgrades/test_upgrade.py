@@ -70,6 +70,8 @@ CASES = {
     "409627a-sentinel-rabbitmq": Case("409627a", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
     "50fc5cc-redis": Case("50fc5cc", "celery-orders-worker@batch"),
     "50fc5cc-sentinel-rabbitmq": Case("50fc5cc", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
+    "331a6b0-redis": Case("331a6b0", "celery-orders-worker@batch"),
+    "331a6b0-sentinel-rabbitmq": Case("331a6b0", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
 }
 
 
