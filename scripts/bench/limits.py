@@ -1,7 +1,7 @@
 """Measures rate limits, circuit breakers and concurrency limits under a backlog.
 
 Every result is a ratio against a control from the same run. Timed turns alternate with their control, because the machine's load
-changes. docs/explanation/performance.md has the results of these workloads:
+changes. These are the workloads:
 
 - Commands, connections and memory: a gevent worker with 100 slots holds the backlog under a limit of 20/s, and then runs 200 more
   tasks. The commands of that sample, including those in scripts, are extrapolated to the remaining tasks.

@@ -25,8 +25,8 @@ A contender "as shipped" keeps its library's defaults, except that it stores res
 messages per process, logs at WARNING, stores no STARTED, and uses a classic queue without confirms. Taskiq runs 100 tasks per process and
 Dramatiq 8 threads, and RQ forks for each job. contenders.py has each configuration.
 
-A TCP proxy adds the scenario's delay to every round trip to the broker and the result backend. "Round trip" is the measured time on an
-idle connection. The proxy shares the machine's cores, which costs most for contenders that make many round trips.
+A TCP proxy adds the scenario's delay to every round trip to the broker and the result backend. The proxy shares the machine's cores,
+which costs most for contenders that make many round trips.
 
 In the first throughput scenario, Celery Platform is measured for 1,000 tasks per process after a warm-up, which includes replacing its
 processes. Its PSS is the larger of two readings, before and after that replacement. Everything else is measured for three seconds, or

@@ -15,8 +15,8 @@ _SUMMARY = (
     ("Tasks/s on Redis, against Dramatiq", "redis", "platform", "dramatiq", "rate", ""),
     ("Tasks/s on RabbitMQ, against plain Celery without events", "rabbitmq", "platform", "celery", "rate", ""),
     ("CPU time of the main process in the same comparison", "rabbitmq", "platform", "celery", "main_cpu_us", ""),
-    ("Tasks/s with results stored, against results ignored", "redis-settings", "platform", "platform-no-results", "rate", ""),
     ("Worker CPU per task with 100 queues, against 10", "redis-100-queues", "platform", "platform", "worker_cpu_us", "redis-10-queues"),
+    ("Worker CPU per task with four workers, against one", "redis-4-workers", "platform", "platform", "worker_cpu_us", "redis-1-worker"),
     ("Redis CPU per task with a 1 MB argument, against plain Celery", "redis-1mb", "platform", "celery", "broker_cpu_us", ""),
     ("Memory of 16 processes after their replacement, against plain Celery", "redis", "platform", "celery", "pss_mib", ""),
 )
@@ -26,19 +26,17 @@ def tables(results: Results) -> dict[str, str]:
     """Return each table of docs/explanation/peers.md by the name of its markers."""
     throughput = _scenarios_of("throughput")
     settings = [name for name in throughput if SCENARIOS[name].baseline == "platform"]
-    scaling = [name for name in throughput if SCENARIOS[name].baseline is None]
     calls, latency, publish = map(_scenarios_of, ("calls", "latency", "publish"))
     load = {"rate": ("Tasks/s", 0), "pss_mib": ("PSS, MiB", 0), "worker_cpu_us": ("Worker CPU", 0)}
     load |= {"main_cpu_us": ("Main process CPU", 0), "broker_cpu_us": ("Broker CPU", 0)}
-    compared = [name for name in throughput if name not in settings + scaling]
+    compared = [name for name in throughput if SCENARIOS[name].baseline == "celery"]
     summary = [(title, _ratio(ratio)) for title, *operands in _SUMMARY if (ratio := results.ratio(*operands))]
     return {
         "summary": table(("Celery Platform with a deployment's defaults", "Ratio"), summary),
-        "throughput": _comparison(results, compared, load | {"proxy_cpu_us": ("Proxy CPU", 0)}),
+        "throughput": _comparison(results, compared, load),
         "calls": table(("Broker", "Contender", "Main process", "Pool process"), _call_rows(results, calls)),
-        "scaling": table(("Scenario", *(heading for heading, _ in load.values())), _scaling_rows(results, scaling, load)),
         "latency": _comparison(results, latency, {"p50_ms": ("p50, ms", 1), "p99_ms": ("p99, ms", 1)}),
-        "publish": _comparison(results, publish, {"publish_ms": ("`.delay()`, ms", 1), "broker_cpu_us": ("Broker CPU", 0)}),
+        "publish": _comparison(results, publish, {"publish_ms": ("`.delay()`, ms", 1)}),
         "settings": table(("Scenario", "Setting", "Throughput ratio"), _setting_rows(results, settings)),
     }
 
@@ -92,19 +90,12 @@ def _call_rows(results: Results, scenarios: Iterable[str]) -> Iterator[Sequence[
                 yield scenario.broker, CONTENDERS[contender].label, *(median(count, 0) for count in counts)
 
 
-def _scaling_rows(results: Results, scenarios: Iterable[str], columns: Mapping[str, tuple[str, int]]) -> Iterator[Sequence[str]]:
-    for name in scenarios:
-        if results.value(name, "platform", "rate"):
-            yield _title(SCENARIOS[name]), *(median(results.value(name, "platform", key), places) for key, (_, places) in columns.items())
-
-
 def _title(scenario: Scenario) -> str:
     parts: list[str] = ["Sentinel with TLS" if scenario.broker == "Sentinel" else scenario.broker]
     parts += [f"{scenario.delay} ms" if scenario.delay else "loopback"]
-    parts += [f"{f'{scenario.workers} workers of ' * (scenario.workers > 1)}{scenario.processes} processes"] if scenario.processes else []
+    parts += [f"{scenario.processes} processes"] if scenario.processes else []
     parts += [f"{scenario.payload // 10**6} MB argument"] if scenario.payload >= 10**6 else []
     parts += [f"task of {scenario.duration} ms"] if scenario.duration else []
-    parts += [f"{scenario.queues} queues"] if scenario.queues > 1 else []
     return ", ".join(parts)
 
 
@@ -115,13 +106,13 @@ def _comparison(results: Results, scenarios: Iterable[str], columns: Mapping[str
         scenario = SCENARIOS[name]
         title = _title(scenario)
         for contender in (*scenario.contenders, *scenario.once):
-            if round_trip := results.value(name, contender, "round_trip_ms"):
+            if results.value(name, contender, compared):
                 first, *rest = (median(results.value(name, contender, value), decimals) for value, (_, decimals) in columns.items())
                 ratio = "1" if contender == "celery" else _ratio(results.ratio(name, contender, "celery", compared))
-                rows.append((title, CONTENDERS[contender].label, first, ratio, *rest, median(round_trip, 2)))
+                rows.append((title, CONTENDERS[contender].label, first, ratio, *rest))
                 title = ""
     first, *rest = (heading for heading, _ in columns.values())
-    return table(("Scenario", "Contender", first, "Ratio", *rest, "Round trip, ms"), rows)
+    return table(("Scenario", "Contender", first, "Ratio", *rest), rows)
 
 
 def median(spread: Spread | None, decimals: int) -> str:

@@ -46,7 +46,6 @@ SCENARIOS = {
     "redis-50ms": Scenario("throughput", "Redis", 1, 16, rounds=3, duration=50),
     "redis-1mb": Scenario("throughput", "Redis", 0, 2, rounds=2, payload=10**6),
     "redis-1-worker": Scenario("throughput", "Redis", 1, 4, _ALONE, baseline=None),
-    "redis-2-workers": Scenario("throughput", "Redis", 1, 4, _ALONE, baseline=None, workers=2),
     "redis-4-workers": Scenario("throughput", "Redis", 1, 4, _ALONE, baseline=None, workers=4),
     "redis-10-queues": Scenario("throughput", "Redis", 0, 2, _ALONE, rounds=2, baseline=None, queues=10),
     "redis-100-queues": Scenario("throughput", "Redis", 0, 2, _ALONE, rounds=2, baseline=None, queues=100),
