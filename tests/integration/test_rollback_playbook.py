@@ -322,3 +322,9 @@ def test_failed_deploys_and_rollbacks_leave_two_hosts_on_the_expected_releases(t
     assert code == 0, shown
     assert "neither rollback nor deploy commands were run" in shown
     assert site.state() == ("bb", [])
+
+
+def test_syntax_check_accepts_an_inventory_with_the_group_celery_platform(tmp_path):
+    code, shown = Site(tmp_path).operate("rollback", "--syntax-check")
+
+    assert code == 0, shown

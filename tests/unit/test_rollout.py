@@ -189,6 +189,12 @@ def test_default_batches_are_one_host_and_then_a_quarter_of_the_hosts(sizes, exp
     assert list(map(len, batches_of(fleet_of(sizes)))) == expected
 
 
+def test_beat_and_new_hosts_switch_after_all_workers():
+    others = {"beat": {"__celery_app_checked": {"current": OLD}}, "added": {"__celery_app_checked": {"queues": ["mail"]}}}
+
+    assert batches_of(fleet_of({"mail": 7}) | others)[7:] == [["beat", "added"]]
+
+
 def test_hosts_of_another_application_do_not_enlarge_the_batches_of_a_rollback():
     skipped = {f"blog{number}": {"__celery_app_checked": {"skipped": True}} for number in range(8)}
 

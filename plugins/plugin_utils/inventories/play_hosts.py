@@ -52,7 +52,8 @@ def _batches(groups: Mapping[str, Sequence[str]], hostvars: Hostvars) -> Iterato
     while waiting:
         batch: list[str] = []
         room = {queue: _quarter(count) for queue, count in consumers.items()}
-        for host in waiting:
+        # Beat and new hosts wait until all workers have switched, although a batch may have room for them.
+        for host in [host for host in waiting if checks[host].get("runs_workers")] or waiting:
             if len(batch) < size and all(room[queue] for queue in queues[host]):
                 batch.append(host)
                 room |= {queue: room[queue] - 1 for queue in queues[host]}
