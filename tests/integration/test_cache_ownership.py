@@ -209,6 +209,8 @@ def test_custom_users_keys_in_database_0_are_not_emptied_unasked(cache):
     (refusal,) = cache.refusals({"orders": None}, redis_users=OWN_USERS)
 
     assert own.get("shop-cache:session") == b"1"
+    assert cache.refusals({"renamed": 0}, redis_users=OWN_USERS) == [refusal]
+    assert cache.refusals({"orders": 0}, redis_users=OWN_USERS) == []
     assert refusal == "Cache: Database 0 would be emptied because an application leaves it, but some keys may belong to locks, shop-cache."
 
 
@@ -218,7 +220,8 @@ def test_run_without_the_hosts_of_an_application_may_not_move_its_cache(cache):
 
     (refusal,) = cache.refusals({"orders": 5}, **limit)
 
-    assert "orders would be confined to database 5, but --limit excludes its hosts orders1" in refusal
+    assert "orders would be confined to database 5, but --limit excludes its hosts orders-web, orders1" in refusal
+    assert len(cache.refusals({"orders": 0}, **limit)) == 1
     assert cache.refusals({"orders": 4}, **limit) == cache.refusals({"orders": 5}) == []
 
 

@@ -95,7 +95,8 @@ def refusals(client: Client, live: Users, owners: Mapping[str, int], allowed: Ma
 
 def shared_database_refusals(client: Client, live: Users, owners: Mapping[str, int], others: Collection[str]) -> Iterator[str]:
     """Yield a sentence if an application leaves the shared database, and the keys there may belong to the `others` users too."""
-    is_left = SHARED not in owners.values() and any(_selectable(rules) == {SHARED} for rules in live.values())
+    confined = {name for name, rules in live.items() if _selectable(rules) == {SHARED}}
+    is_left = confined and not any(owners.get(name) == SHARED for name in confined)
     users = sorted(name for name in others if name in live)
     if is_left and users and f"db{SHARED}" in client.info("keyspace"):
         yield f"Database {SHARED} would be emptied because an application leaves it, but some keys may belong to {', '.join(users)}."
@@ -105,5 +106,6 @@ def partial_run_refusals(live: Users, owners: Mapping[str, int], excluded: Mappi
     """Yield a sentence for each application that the run confines to a database. `excluded` has its hosts outside --limit."""
     for application, number in sorted(owners.items()):
         hosts = excluded.get(application)
-        if hosts and application in live and number != SHARED and _selectable(live[application]) != {number}:
+        # A user that an earlier version left unconfined can still use the shared database.
+        if hosts and application in live and (_selectable(live[application]) or {SHARED}) != {number}:
             yield f"{application} would be confined to database {number}, but --limit excludes its hosts {escaped_list(hosts, MOST_NAMES)}."
