@@ -74,15 +74,17 @@ def test_rehearsal_checks_the_backup_commit_although_a_host_has_survived(source)
     planned = plan(*source, {"a": DEPLOYED}, check=True)
 
     assert (planned["built"], planned["versions"]["shop"]["version"][:12]) == (["shop"], source[1])
+    assert plan(*source, {"a": DEPLOYED, "b": NEW}, check=True)["built"] == []
 
 
-def test_incomplete_backup_is_refused_unless_it_is_named(source):
+def test_incomplete_backup_is_refused_until_the_advice_is_followed(source):
     lacks = ["the dead letters of shop"]
 
     with pytest.raises(RefusedError, match=r"(?s)is incomplete. It lacks the dead letters of shop.*--file"):
         plan(*source, {"a": NEW}, lacks=lacks)
 
     assert plan(*source, {"a": NEW}, lacks=lacks, file="named")["built"] == ["shop"]
+    assert plan(*source, {"a": NEW}, lacks=lacks, from_source=True)["built"] == ["shop"]
 
 
 def test_private_files_of_a_local_repository_are_private_in_its_checkout(source, tmp_path):
@@ -98,7 +100,7 @@ def test_commit_of_a_surviving_release_is_needed_only_in_check_mode(source):
     planned = plan(source[0], "0" * 12, listings)
 
     assert (planned["built"], planned["held"]) == ([], ["b"])
-    with pytest.raises(RefusedError, match="000000000000 is not available"):
+    with pytest.raises(RefusedError, match=r"000000000000 is not available: .* does not have it"):
         plan(source[0], "0" * 12, listings, check=True)
 
 

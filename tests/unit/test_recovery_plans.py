@@ -8,6 +8,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations i
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.options import RefusedError
 
 MASTER = {"rank": 1, "replicas": 0}
+STORAGE = {"losses": [], "now": 100, "deployment": "", "folder": "/backups", "persistent": True, "uploads": False}
 
 
 def run(operation, started="2027-01-02T00:00:00Z", **effect):
@@ -56,12 +57,21 @@ def test_restore_applies_the_history_format_of_0_10_0():
     assert (found["selection"]["revoked"], found["pauses"]) == ({"shop": ["one", "two"]}, {"shop": ["batch"]})
 
 
-@pytest.mark.parametrize(("drained", "is_made_up"), [((), False), (("a",), False), (("a", "b"), True)])
-def test_overdue_periodic_task_is_made_up_only_if_all_beats_were_drained_at_the_backup(drained, is_made_up):
-    answers = {host: {"live": {"redis": {"0": ""}}, "drained": host in drained} for host in "ab"}
+@pytest.mark.parametrize(
+    ("drained", "runs", "ends_recovery", "is_made_up"),
+    [
+        ("ab", [], False, True),
+        ("", [], False, False),
+        ("a", [], False, False),
+        ("ab", [run("undrain")], False, False),
+        ("ab", [], True, False),
+    ],
+)
+def test_overdue_periodic_task_is_made_up_only_if_all_beats_have_been_drained_since_the_backup(drained, runs, ends_recovery, is_made_up):
+    answers = {host: {"live": {"redis": {"0": ""}}, "drained": host in drained, "runs": runs} for host in "ab"}
     site = {"roles": {"a": MASTER}, "answers": answers, "groups": {"redis": ["a"], "celery_beat": ["a", "b"]}}
     site["applications"] = [{"name": "shop", "hosts": ["a", "b"], "queues": []}]
-    planned = backup.plan({}, **site, losses=[], now=100, deployment="", folder="/backups", persistent=True, uploads=False)
+    planned = backup.plan({}, **site, **STORAGE, ends_recovery=ends_recovery)
     saved = {"broker": "redis", "commit": "", "pauses": {}, "runs": {"billing": [50, 150], "monthly": [60, 900]}}
     results = {"redis": {"a": {"saved": {}}}, "rabbitmq": {}, "redis_path": ""}
     results["described"] = {"a": {"described": saved, "problems": [], "parts": {}, "saved": {}}}
@@ -75,7 +85,13 @@ def test_overdue_periodic_task_is_made_up_only_if_all_beats_were_drained_at_the_
     assert found["selection"]["running_beats"] == ([] if is_made_up else ["shop"])
     facts = {"file": "backup", "others": [], "queues": {}, "manifest": manifest, "applications": [], "now": 200, "check": True}
     report = restore.report(options, planned=found, loaded={}, restored={}, **facts)
-    assert ("wait for their next time: billing." in report["text"]) != is_made_up
+    assert ("does not make them up: billing." in report["text"]) != is_made_up
+
+
+def test_beat_outside_the_inventory_does_not_count_as_drained():
+    site = {"roles": {"a": MASTER}, "answers": {"a": {"drained": True}}, "groups": {"redis": ["a"], "celery_worker": ["a"]}}
+
+    assert backup.plan({}, **site, **STORAGE, applications=[{"name": "shop", "hosts": ["a"]}])["drained_beats"] == []
 
 
 def test_backup_without_an_id_restores_schedules_and_pauses_to_an_emptied_redis():

@@ -40,6 +40,12 @@ def rabbitmq_host(answers: Mapping[str, Facts]) -> str:
     return next((host for host, answer in answers.items() if "rabbitmq" in answer.get("live", {})), "")
 
 
+def _has_drained_beats(application: Facts, groups: Mapping[str, Sequence[str]], answers: Mapping[str, Facts]) -> bool:
+    """Return whether all beat hosts of an application are drained. Without such hosts, its beat may run anywhere."""
+    beats = [host for host in groups.get("celery_beat", ()) if host in application["hosts"]]
+    return bool(beats) and all(answers.get(host, {}).get("drained") for host in beats)
+
+
 def plan(
     _: Facts,
     *,
@@ -53,6 +59,7 @@ def plan(
     folder: str,
     persistent: bool,
     uploads: bool,
+    ends_recovery: bool = False,
 ) -> dict[str, Any]:
     """Decide which hosts to back up, and whether the backup counts.
 
@@ -67,6 +74,7 @@ def plan(
         folder: the backup directory on the controller.
         persistent: whether the directory outlives the run, which the workspace of a CI job does not.
         uploads: whether `redis_backup_upload_command` is set.
+        ends_recovery: whether `recover` takes the backup. Any drained hosts are then about to resume their work.
 
     Returns:
         `redis`, `rabbitmq`: the host that saves each broker; empty if the deployment has no such broker.
@@ -83,7 +91,7 @@ def plan(
         if groups.get(broker) and not host:
             raise RefusedError(f"No backup was created, because no host of {TITLES[broker]} answers. Run `{command('status')}`.")
     hosts = application_hosts(applications, groups.get("celery_beat", ()), groups.get("celery_worker", ()), answers)
-    running_beats = {host for host in groups.get("celery_beat", ()) if not answers.get(host, {}).get("drained")}
+    drained_beats = [one["name"] for one in applications if _has_drained_beats(one, groups, answers)]
     location = ""
     if persistent:
         location = backup_location(folder)
@@ -95,7 +103,7 @@ def plan(
     )
     return sources | {
         "applications": {found[0]: name for name, found in hosts.items() if found},
-        "drained_beats": [application["name"] for application in applications if running_beats.isdisjoint(application["hosts"])],
+        "drained_beats": [] if ends_recovery else drained_beats,
         "time": int(now),
         "deployment": deployment,
         "path": f"{folder}/{file_name(int(now), deployment)}",

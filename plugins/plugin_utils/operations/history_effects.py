@@ -38,6 +38,10 @@ class History:
         """Return whether one of these hosts has existed since the backup."""
         return not self._surviving.isdisjoint(hosts)
 
+    def has_run(self, operation: str) -> bool:
+        """Return whether an operation has been started since the backup."""
+        return any(run["operation"] == operation for run in self._runs)
+
     def last_releases(self, applications: int) -> set[str]:
         """Return the releases that runs since the backup may have left on the hosts, given the number of applications.
 

@@ -46,7 +46,10 @@ def _version_of(source: str, commit: str) -> dict[str, str]:
         top, subdirectory = repository.git(paths.find(source), "rev-parse", "--show-toplevel", "--show-prefix")[0].split("\n")[:2]
         parts |= {"repository": f"file://{quote(top)}", "subdirectory": subdirectory.removesuffix("/")}
         # Only a full hash can be fetched if no local branch has the commit, as in a fresh clone or with a detached HEAD.
-        parts["version"] = repository.full_commit(Path(top), commit)
+        try:
+            parts["version"] = repository.full_commit(Path(top), commit)
+        except OSError:
+            raise OSError(f"{top} does not have it. If another clone does, run git fetch") from None
     with tempfile.TemporaryDirectory(prefix="celery-platform-") as folder:
         repository.fetch(parts.get("repository", found["repository"]), parts["version"], Path(folder))
         repository.subdirectory_of(Path(folder), parts.get("subdirectory", found["subdirectory"]))
@@ -95,12 +98,12 @@ def _check_newest(options: Facts, file: str, recorded: Sequence[Facts], now: flo
 
 
 def _check_complete(options: Facts, file: str, manifest: Facts) -> None:
-    """Refuse an incomplete backup that the operator has not named."""
-    if not options["file"] and manifest.get("is_incomplete"):
+    """Refuse an incomplete backup, unless the operator has named it or the code."""
+    if manifest.get("is_incomplete") and not (options["file"] or options["from_source"]):
         raise RefusedError(
             f"The newest backup, {file}, is incomplete. It lacks {'; '.join(manifest['omitted'])}\n"
-            "Name this backup or an earlier one with --file, which restores it even if no broker has lost data. "
-            f"{UNCHANGED}"
+            "If a broker has lost its data, name an earlier backup with --file. To continue with this backup, make celery_app_source "
+            f"name the code that should run, and repeat the command with --from-source. {UNCHANGED}"
         )
 
 
@@ -134,7 +137,7 @@ def plan(
         check: whether the run is a rehearsal, which needs the backup's commit even if a host has survived.
 
     Returns:
-        `built`: the applications without a surviving release, or all in a rehearsal. The others keep their releases.
+        `built`: the applications without a surviving release, and in a rehearsal those that have lost no host. The others keep theirs.
         `versions`: for those of them that get the backup's commit, the parts that replace those of `application_source`.
         `held`, `note`: the hosts that are drained until the restore has ended, and the note of that drain.
         `text`: the report.
@@ -153,16 +156,20 @@ def plan(
     for application in applications:
         name, hosts = application["name"], [host for host in application["hosts"] if host in workers]
         survivors = [host for host in hosts if name in listings[host]["applications"]]
+        version = {}
         if hosts and newer_release and not (survivors or options["from_source"]):
             # Do not choose the backup's commit silently, because the waiting tasks and the database may need the newer code.
             problem = f"{name} has lost all its hosts, and a run after the backup has deployed or tried the release {newer_release}."
             if commit := manifest.get("applications", {}).get(name, {}).get("commit"):
                 problem += f" That may be other code than the backup's commit {commit}."
             raise RefusedError(f"{problem}\n{FROM_SOURCE.format(name)} {UNCHANGED}")
-        if hosts and (check or not survivors):
+        if hosts and not options["from_source"] and (check or not survivors):
+            version = _saved_version(name, sources[hosts[0]], manifest)
+        # On intact hosts, the preflight of a rehearsal checks the build that a total loss would need.
+        if hosts and (not survivors or (check and survivors == hosts)):
             built.append(name)
-            versions[name] = {} if options["from_source"] else _saved_version(name, sources[hosts[0]], manifest)
-        code = f"the backup's commit {versions[name]['version'][:12]}" if versions.get(name) else "the code in celery_app_source"
+            versions[name] = version
+        code = f"the backup's commit {version['version'][:12]}" if version else "the code in celery_app_source"
         if survivors:
             lines.append(f"{name} keeps the release that runs on {', '.join(survivors)}.")
             if check:

@@ -105,7 +105,7 @@ def plan(
         `rabbitmq`: the host that lists the waiting tasks.
         `jobs` and `files`: the arguments of `_restore_application`, and the files to copy, by host.
         `pauses`: the queues that are paused again, by application.
-        `skipped_runs`: the periodic tasks that may have run since the backup, and wait for their next time.
+        `skipped_runs`: the periodic tasks that may have run since the backup, and are not made up.
         `without_history`: the applications that have lost all worker hosts since the backup, and so their later revokes.
         `omitted`: the parts that have no place in this deployment.
     """
@@ -124,7 +124,7 @@ def plan(
     result: dict[str, Any] = {"redis": "", "rabbitmq": "", "jobs": {}, "files": {}, "pauses": {}, "without_history": []}
     result["skipped_runs"] = []
     # A beat that was drained for a replacement has sent nothing since the backup, so only its overdue runs are known to be missing.
-    drained_beats = manifest.get("drained_beats", ())
+    drained_beats = () if history.has_run("undrain") else manifest.get("drained_beats", ())
     result["omitted"] = [] if chosen else [name for name in files if name != REDIS_FILE and name.removesuffix(".jsonl") not in hosts]
     refusals = _refusals(manifest, on_rabbitmq, chosen)
     has_lost_results = False
@@ -221,8 +221,9 @@ def _outcome_lines(results: Sequence[Facts], check: bool) -> Iterator[str]:
 def _periodic_lines(skipped: Sequence[str]) -> Iterator[str]:
     if names := sorted(set(skipped)):
         listed = escaped_list(names, MOST_SHOWN)
-        yield f"These periodic tasks may have run since the backup, so they wait for their next time: {listed}."
-        yield f"  Run one now: {command('periodic run NAME')}"
+        yield f"These periodic tasks may have run since the backup, so the restore does not make them up: {listed}."
+        yield f"  See their last runs: {command('periodic list')}"
+        yield f"  Send a missed run:   {command('periodic run NAME')}"
 
 
 def _redis_lines(loaded: Facts) -> Iterator[str]:
