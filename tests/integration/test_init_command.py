@@ -65,6 +65,17 @@ def test_project_gets_its_own_directory_and_the_imported_variables(tmp_path):
     assert json.loads(output.partition("=>")[2])["msg"] == VARIABLES
 
 
+def test_inventory_with_a_real_server_cannot_become_a_lab(tmp_path):
+    write(tmp_path, {"requirements.txt": "celery==5.7.0\n", "shop.py": APPLICATION, ".env": "DB_HOST=db.example.org"})
+    init(tmp_path, "--env-file=.env")
+    before = contents(tmp_path / "celery-stack/inventory")
+
+    status, output = init(tmp_path, *LAB)
+
+    assert (status != 0, "real servers in DB_HOST" in output, "--directory" in output) == (True, True, True), output
+    assert contents(tmp_path / "celery-stack/inventory") == before
+
+
 @pytest.mark.slow
 def test_second_checkout_deploys_its_own_code(tmp_path):
     first = write(tmp_path / "first/shop", {"requirements.txt": "celery==5.7.0\n", "shop.py": APPLICATION})

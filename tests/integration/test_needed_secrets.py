@@ -70,7 +70,7 @@ def test_every_component_gets_its_secrets_once(inventory: Path) -> None:
     assert unset(inventory, groups) == []
     assert (inventory / "group_vars/all/vault.yml").stat().st_mode & 0o777 == 0o600
     after = contents(inventory)
-    assert (generate(inventory)["remarks"], contents(inventory)) == (["No missing secret was found."], after)
+    assert (generate(inventory)["remarks"], contents(inventory)) == (["There is no secret to generate."], after)
 
 
 @pytest.mark.parametrize("value", ["short", "", None])
@@ -167,7 +167,7 @@ def test_hosts_of_other_roles_do_not_get_an_unprefixed_secret_name(inventory: Pa
     assert {"celery_platform_rabbitmq_cookie", "rabbitmq_cookie"} & variables(inventory, "all/main.yml").keys() == {
         "celery_platform_rabbitmq_cookie"
     }
-    assert generate(inventory)["remarks"] == ["No missing secret was found."]
+    assert generate(inventory)["remarks"] == ["There is no secret to generate."]
 
 
 def test_new_vault_does_not_hide_the_settings(inventory: Path) -> None:

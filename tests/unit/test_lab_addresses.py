@@ -121,3 +121,12 @@ def test_non_address_value_is_imported(tmp_path, line):
 )
 def test_placeholder_keeps_the_format_of_the_address(value, expected):
     assert importing.stand_ins({"ORIGINS": value}) == {"ORIGINS": expected}
+
+
+def test_import_into_a_lab_points_an_unset_service_to_the_placeholder(tmp_path):
+    lines = ["PAY_URL=https://sandbox.example.org", "PAY_KEY=k", "SEARCH_URL=https://s.example.org", "DB_HOST=db.example.org"]
+    (file := tmp_path / ".env").write_text("\n".join(lines))
+
+    taken, _ = importing.read(file, with_servers=False, existing=["SEARCH_URL"])
+
+    assert taken == {"PAY_KEY": "k", "PAY_URL": "https://placeholder.invalid"}

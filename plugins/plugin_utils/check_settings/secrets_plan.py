@@ -77,7 +77,7 @@ class Plan:
                 f"Not generated, because only you know them: {', '.join(found.unknown)}. Set them in {shown(target.vault)}."
             )
         if surveys and not (listed or self.names or self._remarks):
-            self._remarks.append("No missing secret was found.")
+            self._remarks.append("There is no secret to generate.")
 
     def _survey(self, listed: Collection[str]) -> Survey:
         try:

@@ -95,7 +95,7 @@ class Variables:
         secrets = settings[SECRET]
         current = {name: value for entries in (settings[PLAIN], secrets) if isinstance(entries, dict) for name, value in entries.items()}
         supplied = importing.lab_database_variables(current, settings.get("lab_postgresql_password"))
-        found, remarks = importing.read(Path(path), with_servers=with_servers or not self._is_lab, supplied=supplied)
+        found, remarks = importing.read(Path(path), with_servers=with_servers or not self._is_lab, supplied=supplied, existing=current)
         stored = {name: (value, Storage.SECRET if name in secrets else env_file.storage_of(name, value)) for name, value in found.items()}
         return stored, remarks
 

@@ -20,6 +20,7 @@ from ansible.template import Templar, trust_as_template
 
 from .. import paths
 from ..inventories import env_file, importing
+from ..inventories.addresses import PLACEHOLDER
 from ..inventories.application_environment import PLAIN, SECRET, SETTINGS, URL_LISTS, ApplicationEnvironment, Storage
 from ..inventories.variable_files import VariableFile, replace
 from . import inventory
@@ -96,7 +97,7 @@ def derive(first: Path, folder: Path, secrets: Sequence[tuple[str, Any]]) -> str
     for name, value in main.values.items():
         if name in (PLAIN, SECRET) and isinstance(value, dict):
             for key, text in value.items():
-                is_own = name == SECRET or is_private(text) or importing.names_server(key, str(text))
+                is_own = name == SECRET or is_private(text) or importing.names_server(key, str(text)) or PLACEHOLDER in str(text)
                 if is_own and text != record.settings.get(name, {}).get(key):
                     main.set_entry(name, key, None)
                     record.awaited[key] = name == SECRET or is_private(text)

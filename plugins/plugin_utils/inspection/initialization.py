@@ -18,6 +18,7 @@ from ...module_utils.host.text import one_line
 from ...module_utils.sources.selection import is_tracked_sample
 from .. import paths
 from ..inventories import env_file, importing, lab_beat
+from ..inventories.addresses import has_real_address
 from ..inventories.application_environment import Storage
 from ..inventories.variable_files import VariableFile
 from . import broker, commands, environment, hosts_file, inventory
@@ -202,9 +203,22 @@ class Initialization:
                 return folder
         return None
 
+    def _refuse_real_servers(self, target: environment.Environment) -> None:
+        """Raise InspectionError if an inventory with the addresses of real servers would become a lab."""
+        file = self.folder / "hosts.yml"
+        if not file.exists() or hosts_file.is_lab(file.read_text()):
+            return
+        if names := [name for name, value in target.given({}).items() if has_real_address(name, value)]:
+            raise InspectionError(
+                f"{paths.shown(self.folder)} cannot become a lab, because it names real servers in {listed(names)}. "
+                "For a second environment, add: --directory inventories/NAME"
+            )
+
     def _describe(self, folder: Path, work: Path, hosts: str) -> tuple[Proposal, Installation, Loaded]:
         """Inspect the application, and put the result into the inventory. `hosts` is the text of hosts.yml."""
         target, is_lab = environment.Environment(folder, self.secrets), hosts_file.is_lab(hosts)
+        if is_lab:
+            self._refuse_real_servers(target)
         request = Request(self.options, target, is_lab=is_lab)
         unreached = self._ask_host(target, hosts) if self.options["host"] and not is_lab else []
         self._imports_secrets = any(env_file.storage_of(*variable) is not Storage.PLAIN for variable in request.imported.items())

@@ -109,7 +109,7 @@ def _add(proposal: Proposal, installation: Installation, command: str, databases
     """Add a command that migrates these databases, unless a lab does not supply them all."""
     answers = installation.answers
     has_server = "lab_postgresql_password" in proposal.settings | answers.inventory
-    others = [one for one in databases if not one.is_file and not (has_server and one.is_postgresql and one.host in LOOPBACK)]
+    others = [one for one in databases if not one.is_file and not (has_server and one.host in LOOPBACK)]
     if not answers.is_lab or not others:
         proposal.settings[COMMANDS] = [command]
         return

@@ -15,7 +15,7 @@ from .database_variables import LAB_ACCOUNT, LAB_HOST, LAB_PORT, database_role
 
 WITHHELD = (
     "Not imported, because a lab could change the data on the servers that they may name: {}. "
-    "To confirm that, run `celery-stack variables import --with-servers FILE`."
+    "Set one with `celery-stack variables set NAME`, or all with `celery-stack variables import --with-servers FILE`."
 )
 ENGINE = re.compile(r"[a-z_][a-z0-9_]*([.+][a-z0-9_]+)*")
 #: A Redis on the developer's machine or in a Compose project, which the hosts do not have.
@@ -76,10 +76,18 @@ def stand_ins(variables: dict[str, str]) -> dict[str, str]:
     return found
 
 
-def read(path: Path, *, with_servers: bool, supplied: Collection[str] = ()) -> tuple[dict[str, str], list[str]]:
+def _names_service(name: str, value: str) -> bool:
+    """Return whether a variable has the real address of a server other than a well-known database, cache or broker."""
+    return has_real_address(name, value) and not names_data_server(name, value) and not env_file.RESERVED.fullmatch(name)
+
+
+def read(
+    path: Path, *, with_servers: bool, supplied: Collection[str] = (), existing: Collection[str] | None = None
+) -> tuple[dict[str, str], list[str]]:
     """Return the variables to import, and remarks that name the others. Raises EditError.
 
-    Without `with_servers`, the addresses of servers are skipped, and so are the `supplied` variables of a lab's own database.
+    Without `with_servers`, the addresses of servers are skipped, and so are the `supplied` variables of a lab's own database. Given
+    the `existing` variables, a skipped address of a service that is not among them gets a placeholder.
     """
     remarks: list[str] = []
     variables = env_file.read(path, warn=remarks.append)
@@ -94,4 +102,8 @@ def read(path: Path, *, with_servers: bool, supplied: Collection[str] = ()) -> t
     for remark, names in skipped.items():
         if dropped := [name for name in names if taken.pop(name, None) is not None]:
             remarks.append(remark.format(escaped_list(sorted(dropped), len(dropped))))
+    # Without its address, a client would send the imported key to its default endpoint, which is usually the real service.
+    if existing is not None:
+        unset = {name: value for name, value in variables.items() if name not in taken and name not in existing}
+        taken |= {name: placeholder(name, value) for name, value in unset.items() if _names_service(name, value)}
     return taken, remarks
