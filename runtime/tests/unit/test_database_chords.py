@@ -4,6 +4,7 @@ import functools
 import itertools
 import multiprocessing
 import re
+import string
 import time
 from contextlib import suppress
 from datetime import timedelta
@@ -96,6 +97,19 @@ def test_repeated_runs_send_one_body_and_leave_no_rows():
 
 
 @with_django
+def test_last_task_deletes_the_rows_of_a_chord_in_few_statements():
+    from django.db import connection
+    from django.test.utils import CaptureQueriesContext
+
+    chord = Chord(string.ascii_lowercase)
+    chord.finish(string.ascii_lowercase[:-1])
+    with CaptureQueriesContext(connection) as queries:
+        chord.finish("z")
+
+    assert ([query["sql"].split()[0] for query in queries].count("DELETE"), chord.rows.count()) == (3, 0)
+
+
+@with_django
 def test_sending_a_new_chord_only_inserts_its_counter():
     """After a read, SQLite does not wait for another writer. After an UPDATE, senders deadlock at MySQL's level REPEATABLE READ."""
     from django.db import connection
@@ -123,7 +137,7 @@ def test_rows_are_changed_by_exact_names_with_queries_that_every_database_accept
     statements = [query["sql"] for query in queries]
     changes = [sql for sql in statements if re.match(r'(DELETE FROM|UPDATE) "\w+chordcounter"', sql)]
     assert changes
-    assert [sql for sql in changes if '"group_id" = ' not in sql or " OR " in sql] == []
+    assert [sql for sql in changes if not re.search('"group_id" (=|IN) ', sql) or " OR " in sql] == []
     assert [sql for sql in statements if "IN (SELECT" in sql] == []
     assert (chord.events, chord.rows.count()) == (["errback", ["A", "B", "C"]], 0)
 

@@ -38,6 +38,8 @@ DJANGO_MODULE = "django_celery_results.backends.database"
 #: The suffixes that follow the header's ID in the names of the rows.
 FINISHED, FAILED = ".finished.", ".failed"
 BODY = FINISHED + "body"
+#: The most rows that one statement deletes. Oracle and older versions of SQLite limit a list to about 1,000 values.
+DELETED_AT_ONCE = 500
 
 
 def install() -> None:
@@ -251,8 +253,15 @@ class _DatabaseChords(extensions.Wrapper):
         self._delete_rows(self._finished_rows(group_id))
 
     def _delete_rows(self, selected: Any) -> None:
-        for name in selected.values_list("group_id", flat=True):
-            self._chord_rows.filter(group_id=name).delete()
+        from django.db import connections, transaction
+
+        names = list(selected.values_list("group_id", flat=True))
+        # MySQL may scan the table for a list of names, and would then lock the rows of other chords.
+        size = 1 if connections[selected.db].vendor == "mysql" else DELETED_AT_ONCE
+        # A commit for each row could take the last task of a large chord past its time limit.
+        with transaction.atomic(using=selected.db):
+            for start in range(0, len(names), size):
+                self._chord_rows.filter(group_id__in=names[start : start + size]).delete()
 
     def cleanup(self) -> None:
         """Delete the expired results, except those that a running chord needs, and the chords that no task can reach any more."""
