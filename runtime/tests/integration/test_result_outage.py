@@ -10,9 +10,11 @@ import sys
 from pathlib import Path
 
 import pytest
+import redis
 
 from celery_platform._compat import extensions
 from celery_platform._core.constants import STORE_OUTCOME
+from celery_platform._core.layout import OUTCOMES
 from celery_platform._results import conditional, storing
 from support.brokers import lasting_redis
 from support.shop import use_broker
@@ -122,6 +124,22 @@ def test_ping_result_is_stored_after_a_failover_without_waiting_in_the_broker(si
             wait_for("the reply", lambda: app.backend.get_state("ping") == "SUCCESS", why=site.log)
 
     assert "waits in the broker" not in site.log()
+
+
+@pytest.mark.parametrize("port", ["redis"], indirect=True)
+def test_waiting_outcome_is_compressed_like_a_task(site: Site, port: int, tmp_path: Path, redis_url: str) -> None:
+    site.write(APPLICATION + "app.conf.task_compression = 'gzip'\n")
+    app = site.producer()
+    app.backend.on_task_call = lambda *_: None
+    with site.worker("--without-mingle"):
+        app.send_task("shop.run", ["returns"], task_id="returns")
+        wait_for("the outcome", lambda: "waits in the broker" in site.log(), why=site.log)
+
+    with redis.Redis.from_url(redis_url) as broker:
+        (message,) = broker.lrange(f"shop:{OUTCOMES}", 0, -1)
+    assert json.loads(message)["headers"]["compression"] == "application/x-gzip"
+    with lasting_redis(port, tmp_path), site.worker("--without-mingle"):
+        wait_for("the state", lambda: app.backend.get_state("returns") == "SUCCESS", why=site.log)
 
 
 def test_cancelled_task_is_reported_although_its_state_cannot_be_stored(site: Site, port: int) -> None:

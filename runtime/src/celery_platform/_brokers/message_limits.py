@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from contextvars import ContextVar
 from typing import Any
 
@@ -19,6 +20,11 @@ from celery_platform._core.messages import MAX_DECOMPRESSED_SIZE, MAX_HEADER_NES
 
 #: Whether a task for the deployment is being sent. The application's other kombu messages are not read by workers, and are not limited.
 _is_task = ContextVar("is_task", default=False)
+
+
+def sending_task() -> AbstractContextManager[object]:
+    """Return a context in which the limits apply to each published message."""
+    return assigned(_is_task, True)
 
 
 def install(app: Celery) -> None:
@@ -37,7 +43,7 @@ class _LimitedSender(extensions.Wrapper):
         publish = super()._create_task_sender()
 
         def send_task_message(*args: Any, **options: Any) -> Any:
-            with assigned(_is_task, True):
+            with sending_task():
                 return publish(*args, **options)
 
         return send_task_message

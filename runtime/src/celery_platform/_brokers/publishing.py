@@ -23,7 +23,7 @@ from celery.utils.time import maybe_make_aware
 from kombu.exceptions import LimitExceeded, OperationalError
 from kombu.messaging import Producer
 
-from celery_platform._brokers import app_routing, routing, writes
+from celery_platform._brokers import app_routing, message_limits, routing, writes
 from celery_platform._brokers.options import publish_policy
 from celery_platform._compat import extensions
 from celery_platform._compat.delayed_delivery import (
@@ -131,10 +131,17 @@ def publish_internal(app: Celery, queue_name: str, message: Any) -> None:
         "routing_key": queue_name,
         "declare": [queue],
         "serializer": app.conf.task_serializer,
+        # The message can contain a task's arguments, which may fit the broker's limit only if they are compressed.
+        "compression": app.conf.task_compression,
         "delivery_mode": 2,
         "mandatory": True,
     }
-    with writes.Write(settings.publish_timeout), pooled_producer(app) as producer, producer.connection._reraise_as_library_errors():
+    with (
+        message_limits.sending_task(),
+        writes.Write(settings.publish_timeout),
+        pooled_producer(app) as producer,
+        producer.connection._reraise_as_library_errors(),
+    ):
         producer.publish(message.body, headers=message.headers, retry=True, retry_policy=policy, **options, **message.properties)
 
 
