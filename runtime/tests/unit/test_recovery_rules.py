@@ -1,5 +1,7 @@
 """The decision of a restore about each saved task and dead letter."""
 
+import json
+
 import pytest
 
 from celery_platform._core.recovery_rules import Saved, Situation, chord_steps, decide, may_be_in_chord, state_since
@@ -130,3 +132,11 @@ def test_body_shows_whether_a_chord_waits_for_a_task(headers, body, expected):
 )
 def test_body_names_the_later_steps_that_a_chord_counts(body, steps):
     assert chord_steps(body) == steps
+
+
+@pytest.mark.parametrize(("options", "steps"), [({"chord": {"task": "total"}}, ["d"]), ({}, [])])
+def test_outer_chord_is_found_in_the_body_of_a_later_chord(options, steps):
+    header = [{"options": {"chord": {"task": "d"}, "task_id": "b"}}]
+    step = {"subtask_type": "chord", "options": {}, "kwargs": {"header": header, "body": {"options": {"task_id": "d"} | options}}}
+
+    assert chord_steps(json.dumps([[], {}, {"chain": [step]}]).encode()) == steps

@@ -231,8 +231,17 @@ def chord_steps(body: bytes) -> list[str]:
 
 
 def _counted_steps(canvas: Mapping[str, Any]) -> list[str]:
-    options = [step["options"] for step in canvas.get("chain") or ()]
-    return [str(step.get("task_id")) for step in options if step.get("chord")]
+    return [id_ for step in canvas.get("chain") or () for id_ in _counted_tasks(step)]
+
+
+def _counted_tasks(step: Mapping[str, Any]) -> list[str]:
+    """Return the IDs of the tasks that an outer chord counts in a step, which can itself be a chord, a group or a chain."""
+    if step["options"].get("chord"):
+        return [str(step["options"].get("task_id"))]
+    if not step.get("subtask_type"):
+        return []
+    parts = [step["kwargs"].get("body")] if step["subtask_type"] == "chord" else step["kwargs"].get("tasks", ())
+    return [id_ for part in parts if part for id_ in _counted_tasks(part)]
 
 
 def restored_message(headers: Mapping[str, Any], body: bytes) -> str:
