@@ -62,7 +62,7 @@ def test_unquoted_number_is_not_reported_as_a_secret(stack, tmp_path):
 
 
 def test_lab_imports_database_addresses_only_after_a_confirmation(stack, tmp_path):
-    assert "DATABASE_URL, DB_HOST. To confirm" in stack("variables import .env")
+    assert "DATABASE_URL, DB_HOST. Set one with" in stack("variables import .env")
     assert not any("db.invalid" in file.read_text() for file in tmp_path.rglob("*.yml"))
 
     stack("variables import --with-servers -", stdin=FILES[".env"])
@@ -167,6 +167,6 @@ def test_import_keeps_the_variables_of_the_labs_database(stack, tmp_path):
     settings += 'celery_app_secret_environment: {PRIMARY_KEY: "{{ vault_other }}"}\ncelery_app_name: shop\n'
     write(tmp_path, {"shop/group_vars/all/main.yml": settings})
 
-    assert "PRIMARY, PRIMARY_KEY. To confirm" in stack("variables import -", stdin="PRIMARY=db.invalid\nPRIMARY_KEY=hunter2\nREGION=eu")
+    assert "PRIMARY, PRIMARY_KEY. Set one with" in stack("variables import -", stdin="PRIMARY=db.invalid\nPRIMARY_KEY=hunter2\nREGION=eu")
 
     assert json.loads(stack("variables --json")) == {"PRIMARY": "127.0.0.1", "PRIMARY_KEY": "(secret)", "REGION": "eu"}

@@ -125,8 +125,9 @@ def test_placeholder_keeps_the_format_of_the_address(value, expected):
 
 def test_import_into_a_lab_points_an_unset_service_to_the_placeholder(tmp_path):
     lines = ["PAY_URL=https://sandbox.example.org", "PAY_KEY=k", "SEARCH_URL=https://s.example.org", "DB_HOST=db.example.org"]
-    (file := tmp_path / ".env").write_text("\n".join(lines))
+    lines += ["TRUSTED_PROXIES=192.0.2.10", "HTTPS_PROXY=http://proxy.example.org:3128"]
 
-    taken, _ = importing.read(file, with_servers=False, existing=["SEARCH_URL"])
+    taken, remarks = imported(tmp_path, "\n".join(lines), existing=["SEARCH_URL"])
 
+    assert remarks[-1] == "Set to the host placeholder.invalid instead: PAY_URL."
     assert taken == {"PAY_KEY": "k", "PAY_URL": "https://placeholder.invalid"}

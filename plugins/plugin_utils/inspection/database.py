@@ -12,7 +12,7 @@ from ..inventories.database_variables import LAB_ACCOUNT, LAB_HOST, LAB_PORT, da
 POSTGRESQL_DRIVERS = {"psycopg2", "psycopg2-binary", "psycopg2cffi", "psycopg", "psycopg-binary", "psycopg-c", "asyncpg", "pg8000"}
 OTHER_DRIVERS = {"mysqlclient", "pymysql", "aiomysql", "asyncmy", "mysql-connector-python", "mariadb", "pyodbc", "oracledb", "pymongo"}
 #: Django's engines for other database servers. An application that supports several servers also has PostgreSQL's driver.
-OTHER_ENGINE = re.compile("mysql|oracle|mssql")
+OTHER_ENGINE = re.compile("mysql|maria|oracle|mssql")
 #: The extensions that Debian packages separately and a lab can install, each with the releases that have it.
 LAB_EXTENSIONS = dict.fromkeys(("postgis", "postgis_raster", "postgis_topology"), ("bookworm", "trixie")) | {"vector": ("trixie",)}
 #: The extensions that come with PostgreSQL.

@@ -18,7 +18,6 @@ from ...module_utils.host.text import one_line
 from ...module_utils.sources.selection import is_tracked_sample
 from .. import paths
 from ..inventories import env_file, importing, lab_beat
-from ..inventories.addresses import has_real_address
 from ..inventories.application_environment import Storage
 from ..inventories.variable_files import VariableFile
 from . import broker, commands, environment, hosts_file, inventory
@@ -208,10 +207,10 @@ class Initialization:
         file = self.folder / "hosts.yml"
         if not file.exists() or hosts_file.is_lab(file.read_text()):
             return
-        if names := [name for name, value in target.given({}).items() if has_real_address(name, value)]:
+        if names := [name for name, value in target.given({}).items() if importing.names_server(name, value)]:
             raise InspectionError(
                 f"{paths.shown(self.folder)} cannot become a lab, because it names real servers in {listed(names)}. "
-                "For a second environment, add: --directory inventories/NAME"
+                "Remove them with `celery-stack variables unset NAME`. For a second environment, add: --directory inventories/NAME"
             )
 
     def _describe(self, folder: Path, work: Path, hosts: str) -> tuple[Proposal, Installation, Loaded]:

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from ..inventories.addresses import PLACEHOLDER, is_real
 from . import connections
 from .connections import Connection
-from .database import LOOPBACK
+from .database import LOOPBACK, OTHER_ENGINE
 from .installation import Installation
 from .loading import PROBE, Loaded, execute, failure_of
 from .questions import Obstacle, listed
@@ -109,7 +109,11 @@ def _add(proposal: Proposal, installation: Installation, command: str, databases
     """Add a command that migrates these databases, unless a lab does not supply them all."""
     answers = installation.answers
     has_server = "lab_postgresql_password" in proposal.settings | answers.inventory
-    others = [one for one in databases if not one.is_file and not (has_server and one.host in LOOPBACK)]
+
+    def is_supplied(one: Connection) -> bool:
+        return has_server and one.host in LOOPBACK and not OTHER_ENGINE.search(one.engine)
+
+    others = [one for one in databases if not one.is_file and not is_supplied(one)]
     if not answers.is_lab or not others:
         proposal.settings[COMMANDS] = [command]
         return

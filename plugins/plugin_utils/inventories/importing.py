@@ -76,9 +76,11 @@ def stand_ins(variables: dict[str, str]) -> dict[str, str]:
     return found
 
 
-def _names_service(name: str, value: str) -> bool:
-    """Return whether a variable has the real address of a server other than a well-known database, cache or broker."""
-    return has_real_address(name, value) and not names_data_server(name, value) and not env_file.RESERVED.fullmatch(name)
+def _is_service_url(name: str, value: str) -> bool:
+    """Return whether a variable is the URL of a real server other than a proxy, or a well-known database, cache or broker."""
+    if env_file.RESERVED.fullmatch(name) or name.upper().endswith("_PROXY") or not re.fullmatch(r"[\w+]+://\S+", value):
+        return False
+    return has_real_address(name, value) and not names_data_server(name, value)
 
 
 def read(
@@ -87,7 +89,7 @@ def read(
     """Return the variables to import, and remarks that name the others. Raises EditError.
 
     Without `with_servers`, the addresses of servers are skipped, and so are the `supplied` variables of a lab's own database. Given
-    the `existing` variables, a skipped address of a service that is not among them gets a placeholder.
+    the `existing` variables, a skipped URL of a service that is not among them gets a placeholder.
     """
     remarks: list[str] = []
     variables = env_file.read(path, warn=remarks.append)
@@ -105,5 +107,7 @@ def read(
     # Without its address, a client would send the imported key to its default endpoint, which is usually the real service.
     if existing is not None:
         unset = {name: value for name, value in variables.items() if name not in taken and name not in existing}
-        taken |= {name: placeholder(name, value) for name, value in unset.items() if _names_service(name, value)}
+        if urls := sorted(name for name, value in unset.items() if _is_service_url(name, value)):
+            taken |= {name: stand_in(unset[name]) for name in urls}
+            remarks.append(f"Set to the host {PLACEHOLDER} instead: {escaped_list(urls, len(urls))}.")
     return taken, remarks

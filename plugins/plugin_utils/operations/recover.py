@@ -102,8 +102,8 @@ def _check_complete(options: Facts, file: str, manifest: Facts) -> None:
     if manifest.get("is_incomplete") and not (options["file"] or options["from_source"]):
         raise RefusedError(
             f"The newest backup, {file}, is incomplete. It lacks {'; '.join(manifest['omitted'])}\n"
-            "If a broker has lost its data, name an earlier backup with --file. To continue with this backup, make celery_app_source "
-            f"name the code that should run, and repeat the command with --from-source. {UNCHANGED}"
+            "If a broker has lost its data, name an earlier backup or this one with --file. Otherwise make celery_app_source name the "
+            f"code that should run, and repeat the command with --from-source. {UNCHANGED}"
         )
 
 
