@@ -126,7 +126,7 @@ def test_new_port_of_the_cache_is_refused(host):
     host.start()
     host.client("legacy")
     cache = {"service": "redis-server@cache.service", "port": host.port + 1, "config": str(host.config), "acl": str(host.folder / "c")}
-    cache |= {"owners": {}, "databases": {}}
+    cache |= {"owners": {}, "databases": {}, "custom_users": [], "excluded_hosts": {}}
 
     (refusal,) = host.inspect(cache=cache)["refusals"]
 
