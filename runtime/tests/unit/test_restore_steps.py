@@ -96,7 +96,7 @@ def test_finished_task_of_a_chord_returns_if_the_counts_were_lost(app, restore, 
     decisions, letters = restore([task(chord={"task": "total"})], is_lost=False, has_lost_results=has_lost_results)
 
     assert decisions == {decision: 1}
-    assert ["A chord may wait" in letter.message for letter in letters].count(True) == decisions["restored"]
+    assert ["that chord may wait" in letter.message for letter in letters].count(True) == decisions["restored"]
 
 
 def test_finished_chain_step_is_restored_until_the_last_step_of_its_chord_member_finishes(app, restore):
