@@ -183,7 +183,7 @@ def test_chord_whose_last_task_ended_before_the_restore_runs_its_body_once(site:
                 redis_load.work(server, str(backup))
                 (letter,) = letters(site)
                 assert (letter["id"], letter["reason"]) == ("slow", "restored")
-                assert "A chord may wait" in letter["error"]
+                assert "that chord may wait" in letter["error"]
                 cli(site, "dead-letters", "replay", "slow")
                 wait_for("the replay", lambda runs=runs: site.log().count(f"[{last}] succeeded") == runs, why=site.log)
                 wait_for("the body", lambda: ran.exists() and not client.exists("shop:unacked"), why=site.log)
