@@ -108,6 +108,19 @@ def test_placeholder_contains_no_part_of_a_secret(name, value, expected):
 
 
 @pytest.mark.parametrize(
+    ("value", "expected"),
+    [
+        ("10.1.2.3", "192.0.2.1"),
+        ("10.1.2.3, 10.1.2.4", "192.0.2.1"),
+        ("2001:db8::7", "192.0.2.1"),
+        ('["10.1.2.3"]', '["192.0.2.1"]'),
+    ],
+)
+def test_placeholder_for_an_ip_address_is_an_ip_address(value, expected):
+    assert importing.stand_ins({"TRUSTED_PROXIES": value}) == {"TRUSTED_PROXIES": expected}
+
+
+@pytest.mark.parametrize(
     ("host", "password", "is_refused"), [("127.0.0.1", "fixed", True), ("127.0.0.1", "right", False), ("db.example.org", "own", False)]
 )
 def test_login_that_the_labs_database_would_refuse_is_an_obstacle(host, password, is_refused):

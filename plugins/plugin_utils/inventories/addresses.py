@@ -11,6 +11,8 @@ from .env_file import KNOWN_SETTING, NUMBER, ORDINARY_VALUE, SECRET_NAME
 
 #: A lab uses this name in place of a real server's. It never resolves (RFC 6761).
 PLACEHOLDER = "placeholder.invalid"
+#: The placeholder for a value that an application may parse as an IP address. It is never routed (RFC 5737).
+IP_PLACEHOLDER = "192.0.2.1"
 #: The URLs and the host variables of well-known databases, caches and brokers. A lab's guard does not depend on these lists.
 SERVER_URL = re.compile(
     r"(?i)(postg|psql|pgsql|mysql|maria|mssql|oracle|mongo|cockroach|clickhouse|redis|valkey|amqp)[\w+]*://|.*\bdbname="

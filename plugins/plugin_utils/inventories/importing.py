@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ipaddress
 import json
 import re
 from collections.abc import Collection, Mapping
@@ -10,7 +11,7 @@ from pathlib import Path
 
 from ...module_utils.host.text import escaped_list
 from . import env_file
-from .addresses import PLACEHOLDER, SERVER_HOST, SERVER_URL, has_real_address, names_host, stand_in
+from .addresses import IP_PLACEHOLDER, PLACEHOLDER, SERVER_HOST, SERVER_URL, has_real_address, names_host, stand_in
 from .database_variables import LAB_ACCOUNT, LAB_HOST, LAB_PORT, database_role
 
 WITHHELD = (
@@ -58,6 +59,9 @@ def placeholder(name: str, value: str) -> str:
     # Keep the port only if the value is known to be an address. Otherwise `shop:4711` may be a login, whose digits are a password.
     if "://" in value or names_host(name):
         return stand_in(value)
+    with suppress(ValueError):
+        ipaddress.ip_address(re.split(r"[,;\s]", value)[0])
+        return IP_PLACEHOLDER
     return PLACEHOLDER
 
 
