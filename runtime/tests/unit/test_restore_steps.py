@@ -89,9 +89,19 @@ def test_restore_makes_the_expected_decision_for_each_line(restore, lines, facts
     assert restore(lines, **facts)[0] == decisions
 
 
-@pytest.mark.parametrize(("has_lost_results", "decision"), [(True, "restored"), (False, "finished")])
-def test_finished_task_of_a_chord_returns_if_the_counts_were_lost(app, restore, has_lost_results, decision):
+@pytest.mark.parametrize(
+    ("backend", "has_lost_results", "decision"),
+    [
+        ("redis://", True, "restored"),
+        ("sentinel://", True, "restored"),
+        ("redis://", False, "finished"),
+        ("django-db", True, "finished"),
+    ],
+)
+def test_finished_task_of_a_chord_returns_if_the_counts_were_lost(app, restore, backend, has_lost_results, decision):
     app.backend.mark_as_done("id", None)
+    # The application keeps the backend that it has created, so no server is needed.
+    app.conf.result_backend = backend
 
     decisions, letters = restore([task(chord={"task": "total"})], is_lost=False, has_lost_results=has_lost_results)
 

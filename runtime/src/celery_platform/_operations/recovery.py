@@ -91,6 +91,9 @@ class Restore:
     """
 
     def __init__(self, app: Celery, store: Store, settings: Settings, situation: rules.Situation, present: Iterable[str]) -> None:
+        if not str(app.conf.result_backend).startswith(("redis", "sentinel")):
+            # Another backend keeps its own counts of chords, so the results that Redis has lost belong to other applications.
+            situation = replace(situation, has_lost_results=False)
         self._app, self._store, self._settings, self._situation = app, store, settings, situation
         #: The number of items by decision.
         self.added: Counter[str] = Counter()
