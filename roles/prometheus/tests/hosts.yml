@@ -230,7 +230,7 @@ tests:
           - exp_labels: {instance: data1, severity: page}
             exp_annotations:
               summary: A broker on data1 has lost its data
-              description: Waiting tasks, pauses or results are gone, and no backup is taken. Run celery-stack restore.
+              description: Waiting tasks, pauses or results are gone, and no backup is taken. Run celery-stack recover.
               runbook_url: https://ops1/prometheus/user/runbooks/DataLost.html
       - {eval_time: 4m, alertname: HostDrainedItself, exp_alerts: []}
       - eval_time: 10m
