@@ -90,7 +90,7 @@ class HostChecks(Section):
         }
         units = [unit for role, unit in by_role.items() if self._has(role)]
         if self._has("redis"):
-            units += [redis.guard_service] * redis.has_guard + [redis.cache_service] * redis.has_cache
+            units += [redis.guard_service] * redis.has_guard + [redis.cache.cache_service] * redis.cache.has_cache
         if self._has("alertmanager") and model.alertmanager.has_relay:
             units.append(model.alertmanager.relay)
         if self._has("celery_flower"):
@@ -108,7 +108,9 @@ class HostChecks(Section):
     def _servers(self) -> dict[str, Any]:
         servers = {"sentinel": self.model.redis_sentinel.server} if self._has("redis_sentinel") else {}
         if self._has("redis"):
-            servers |= {"redis": self.model.redis.server} | ({"cache": self.model.redis.cache_server} if self.model.redis.has_cache else {})
+            servers["redis"] = self.model.redis.server
+            if self.model.redis.cache.has_cache:
+                servers["cache"] = self.model.redis.cache.cache_server
         return {kind: as_data(server) | {"port": int(server.port)} for kind, server in servers.items()}
 
     def _tls_services(self, servers: dict[str, Any]) -> dict[str, str]:

@@ -63,7 +63,7 @@ class Exporters(Section):
 
     @derived
     def cache_hosts(self) -> list[str]:
-        return self.model.redis.cache_hosts
+        return self.model.redis.cache.cache_hosts
 
     @derived
     def listen_address(self) -> str:

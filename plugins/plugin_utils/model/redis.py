@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import os.path
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any
 
 from ...module_utils.host.deployment_record import MARKER
 from ..syntax.addresses import endpoint, endpoints, local_address
 from ..variables.foreign_variables import reserved_redis_settings
-from . import cache_databases, redis_acl
+from . import redis_acl
 from .accounts import Account, Login, Secret, merged, of_purpose
 from .inputs import Port, unique
 from .network import Flow
-from .section import Section, derived
+from .redis_cache import Cache
+from .section import Section, component, derived
 
 #: Copies of the roles' defaults, which `hostvars` lacks for other hosts.
 DEFAULT_PORT, DEFAULT_SENTINEL_PORT = 6379, 26379
@@ -35,6 +37,8 @@ class LocalServer:
 @dataclass(frozen=True)
 class Redis(Section):
     """The role redis."""
+
+    cache = component(Cache)
 
     # Names and paths
 
@@ -200,7 +204,7 @@ class Redis(Section):
     def flows(self) -> list[Flow]:
         settings = self.settings
         flows = [Flow("redis", settings.port("redis_port"), ["redis", *settings.items("redis_client_groups")], ["redis"])]
-        if self.has_cache:
+        if self.cache.has_cache:
             flows.append(Flow("cache", settings.port("redis_cache_port"), ["celery_worker", "celery_beat", "celery_producer"], ["redis"]))
         return flows
 
@@ -275,16 +279,12 @@ class Redis(Section):
     @derived
     def acl_users(self) -> list[Login]:
         """The users, each with its `grants`."""
-        return self._with_grants(self.users, in_cache=False)
+        return self.with_grants(self.users, self._extras, in_cache=False)
 
-    def _with_grants(self, users: list[Login], in_cache: bool) -> list[Login]:
+    def with_grants(self, users: list[Login], extras: Callable[[Login], list[str]], in_cache: bool) -> list[Login]:
+        """Return the users, each with its `grants`, which include the rules that `extras` returns for it."""
         queues = {application.name: application.queues for application in self.model.site.applications}
-        extras = self._cache_extras if in_cache else self._extras
         return [user | {"grants": redis_acl.grants(user, self.users, queues, in_cache, extras(user))} for user in users]
-
-    def _cache_extras(self, user: Login) -> list[str]:
-        databases = self.cache_databases_by_user.get(user["name"])
-        return [redis_acl.confined_to(databases)] if databases else []
 
     def _extras(self, user: Login) -> list[str]:
         if user.get("purpose") != "producer" or not user.get("application"):
@@ -356,106 +356,6 @@ class Redis(Section):
             "reserve_mb": self.settings.number("redis_disk_reserve_mb"),
             "sentinels": sorted(self.settings.items("redis_sentinel_endpoints")),
             "master_name": self.settings.text("redis_sentinel_master"),
-        }
-
-    # The cache: a second instance of Debian's unit, which may evict keys
-
-    @derived
-    def cached_applications(self) -> list[str]:
-        """The applications that receive the cache's URL."""
-        site = self.model.site
-        return [one.name for one in site.applications if site.application_setting(one.name, "celery_app_cache_url_variables")]
-
-    def cache_database_of(self, application: str) -> int:
-        """Return an application's database in the cache."""
-        return cache_databases.database_of(application, self.model.site.application_setting(application, "celery_app_cache_database"))
-
-    @derived
-    def cache_owners(self) -> dict[str, int]:
-        """The database of each application that receives the cache's URL."""
-        return {name: self.cache_database_of(name) for name in self.cached_applications}
-
-    @derived
-    def cache_conflicts(self) -> list[str]:
-        return list(cache_databases.conflicts(self.cache_owners))
-
-    @derived
-    def unowned_cache_databases(self) -> list[int]:
-        return cache_databases.unowned(self.cache_owners)
-
-    @derived
-    def cache_hosts(self) -> list[str]:
-        """The hosts that set a size for the cache; otherwise the first Redis host, if an application needs a cache."""
-        hosts = self.settings.group("redis")
-        return [host for host in hosts if self.settings.of_host(host, "redis_cache_maxmemory")] or hosts[: bool(self.cached_applications)]
-
-    @derived
-    def cache_size(self) -> str:
-        """The cache's `maxmemory` on this host; '' if it has none."""
-        is_needed = self.cached_applications and self.settings.host in self.cache_hosts
-        return self.settings.text("redis_cache_maxmemory") or ("256mb" if is_needed else "")
-
-    @derived
-    def has_cache(self) -> bool:
-        return bool(self.cache_size)
-
-    @derived
-    def cache_service(self) -> str:
-        return f"{self.package}@cache.service"
-
-    @derived
-    def cache_config(self) -> str:
-        return f"{self.etc}/celery-platform-cache.conf"
-
-    @derived
-    def cache_acl(self) -> str:
-        return f"{self.etc}/cache-users.acl"
-
-    @derived
-    def cache_files(self) -> list[str]:
-        return [self.cache_config, self.cache_acl, f"{self.cache_acl}.celery-platform.json"]
-
-    @derived
-    def application_cache_users(self) -> list[Login]:
-        """The applications' users in the cache. Workers and producers use their broker logins, so a rotation covers both instances."""
-        users = [user for user in of_purpose(self.users, "application", "producer") if user.get("application") in self.cached_applications]
-        return [user | {"purpose": "cache", "prefix": ""} for user in users]
-
-    @derived
-    def cache_users(self) -> list[Login]:
-        return of_purpose(self.users, "cache", "exporter", "operator") + self.application_cache_users
-
-    @derived
-    def cache_databases_by_user(self) -> dict[str, list[int]]:
-        """The databases that each user may select. A user of `redis_users` is confined only if an application has a private database."""
-        databases = {user["name"]: [self.cache_owners[user["application"]]] for user in self.application_cache_users}
-        if len(self.unowned_cache_databases) < len(cache_databases.DATABASES):
-            databases |= {user["name"]: self.unowned_cache_databases for user in of_purpose(self.users, "cache")}
-        return databases
-
-    @derived
-    def cache_acl_users(self) -> list[Login]:
-        return self._with_grants(self.cache_users, in_cache=True)
-
-    @derived
-    def cache_server(self) -> LocalServer:
-        return replace(self.server, port=self.settings.port("redis_cache_port"), service=self.cache_service)
-
-    @derived
-    def inspected_cache(self) -> dict[str, Any]:
-        """The option `cache` of the module redis_inspect; empty if this host has no cache."""
-        if not self.has_cache:
-            return {}
-        site = self.model.site
-        return {
-            "service": self.cache_service,
-            "port": self.settings.number("redis_cache_port"),
-            "config": self.cache_config,
-            "acl": self.cache_acl,
-            "owners": self.cache_owners,
-            "databases": self.cache_databases_by_user,
-            "custom_users": [user["name"] for user in of_purpose(self.users, "cache")],
-            "excluded_hosts": {one.name: sorted({*one.hosts} & {*site.excluded_hosts}) for one in site.applications},
         }
 
     # Backups

@@ -101,9 +101,9 @@ class Connections(Client):
     def cache_urls(self, user: str, password_variable: str) -> dict[str, str]:
         """Return the variables of `celery_app_cache_url_variables`, with the cache's URL for a user."""
         settings, redis = self.settings, self.model.redis
-        if not (names := settings.items("celery_app_cache_url_variables")) or not redis.cache_hosts:
+        if not (names := settings.items("celery_app_cache_url_variables")) or not redis.cache.cache_hosts:
             return {}
-        host, scheme, query = redis.cache_hosts[0], "redis", ""
+        host, scheme, query = redis.cache.cache_hosts[0], "redis", ""
         address = redis.group_addresses[settings.group("redis").index(host)]
         address = address_on_host(settings, "redis") if self._local_endpoints("redis") else address
         if settings.flag("redis_tls"):
@@ -117,7 +117,7 @@ class Connections(Client):
 
     @derived
     def cache_database(self) -> int:
-        return self.model.redis.cache_database_of(self.model.celery_app.name)
+        return self.model.redis.cache.cache_database_of(self.model.celery_app.name)
 
     @derived
     def former_cache_databases(self) -> list[int]:
