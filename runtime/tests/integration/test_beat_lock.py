@@ -31,7 +31,7 @@ def note(sender, **_):
 DATABASE = "django_celery_beat.schedulers:DatabaseScheduler"
 DJANGO = """
 INSTALLED_APPS, USE_TZ, TIME_ZONE, SECRET_KEY = ["django_celery_beat"], True, "UTC", "test"
-DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db.sqlite3"}}
+DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db.sqlite3", "OPTIONS": {"transaction_mode": "IMMEDIATE"}}}
 """
 #: Entries that exist only in the database. The daily one is overdue.
 ENTRIES = """

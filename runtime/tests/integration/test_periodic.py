@@ -54,7 +54,8 @@ app.conf.beat_schedule = {name: daily(name, outcome, **options) for name, (outco
 """
 DJANGO_SETTINGS = """
 INSTALLED_APPS, USE_TZ, TIME_ZONE, SECRET_KEY = ["django_celery_beat"], True, "UTC", "test"
-DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db.sqlite3", "OPTIONS": {"timeout": 60}}}
+OPTIONS = {"timeout": 60, "transaction_mode": "IMMEDIATE"}
+DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db.sqlite3", "OPTIONS": OPTIONS}}
 """
 DJANGO_SHELL = """
 import django
