@@ -110,14 +110,16 @@ def test_placeholder_contains_no_part_of_a_secret(name, value, expected):
 @pytest.mark.parametrize(
     ("value", "expected"),
     [
-        ("10.1.2.3", "192.0.2.1"),
-        ("10.1.2.3, 10.1.2.4", "192.0.2.1"),
-        ("2001:db8::7", "192.0.2.1"),
-        ('["10.1.2.3"]', '["192.0.2.1"]'),
+        ("10.1.2.3", "192.0.0.8"),
+        ("10.1.2.3, 10.1.2.4", "192.0.0.8"),
+        ("10.0.0.0/8,10.1.2.3", "192.0.0.8"),
+        ("2001:db8::7", "192.0.0.8"),
+        ('["10.1.2.3"]', '["192.0.0.8"]'),
     ],
 )
 def test_placeholder_for_an_ip_address_is_an_ip_address(value, expected):
     assert importing.stand_ins({"TRUSTED_PROXIES": value}) == {"TRUSTED_PROXIES": expected}
+    assert not importing.names_server("TRUSTED_PROXIES", expected)
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from ..inventories.addresses import PLACEHOLDER, names_host
+from ..inventories.addresses import PLACEHOLDERS, names_host
 from ..inventories.database_variables import LAB_PORT, is_about_database, prefix_of
 from .database import LOOPBACK, Database, lab_login
 
@@ -92,4 +92,4 @@ def main_server(connections: Sequence[Connection]) -> Connection | None:
     PostgreSQL is preferred, then a connection to the loopback address, then one to the placeholder for a withheld address.
     """
     servers = [one for one in connections if not one.is_file]
-    return min(servers, key=lambda one: (not one.is_postgresql, one.host not in LOOPBACK, one.host != PLACEHOLDER), default=None)
+    return min(servers, key=lambda one: (not one.is_postgresql, one.host not in LOOPBACK, one.host not in PLACEHOLDERS), default=None)

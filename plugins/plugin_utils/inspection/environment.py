@@ -20,7 +20,7 @@ from ansible.template import Templar, trust_as_template
 
 from .. import paths
 from ..inventories import env_file, importing
-from ..inventories.addresses import PLACEHOLDER
+from ..inventories.addresses import PLACEHOLDERS
 from ..inventories.application_environment import PLAIN, SECRET, SETTINGS, URL_LISTS, ApplicationEnvironment, Storage
 from ..inventories.variable_files import VariableFile, replace
 from . import inventory
@@ -97,7 +97,8 @@ def derive(first: Path, folder: Path, secrets: Sequence[tuple[str, Any]]) -> str
     for name, value in main.values.items():
         if name in (PLAIN, SECRET) and isinstance(value, dict):
             for key, text in value.items():
-                is_own = name == SECRET or is_private(text) or importing.names_server(key, str(text)) or PLACEHOLDER in str(text)
+                is_placeholder = any(placeholder in str(text) for placeholder in PLACEHOLDERS)
+                is_own = name == SECRET or is_private(text) or importing.names_server(key, str(text)) or is_placeholder
                 if is_own and text != record.settings.get(name, {}).get(key):
                     main.set_entry(name, key, None)
                     record.awaited[key] = name == SECRET or is_private(text)

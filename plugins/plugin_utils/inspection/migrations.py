@@ -6,7 +6,7 @@ import json
 import re
 from collections.abc import Iterator, Sequence
 
-from ..inventories.addresses import PLACEHOLDER, is_real
+from ..inventories.addresses import PLACEHOLDERS, is_real
 from . import connections
 from .connections import Connection
 from .database import LOOPBACK, OTHER_ENGINE
@@ -127,6 +127,6 @@ def _add(proposal: Proposal, installation: Installation, command: str, databases
     elif proposal.obstacles:
         proposal.unchecked.append(f"Migrations: {problem}")
     else:
-        meaning = " That name stands for a withheld address." if PLACEHOLDER in hosts else ""
+        meaning = " That name stands for a withheld address." if any(host in hosts for host in PLACEHOLDERS) else ""
         advice = f"Make the migrations read their address from a variable such as DATABASE_URL, or set {COMMANDS} in main.yml, even to []."
         proposal.obstacles.append(Obstacle(f"{problem}{meaning} {advice}"))

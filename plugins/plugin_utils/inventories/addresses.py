@@ -11,8 +11,9 @@ from .env_file import KNOWN_SETTING, NUMBER, ORDINARY_VALUE, SECRET_NAME
 
 #: A lab uses this name in place of a real server's. It never resolves (RFC 6761).
 PLACEHOLDER = "placeholder.invalid"
-#: The placeholder for a value that an application may parse as an IP address. It is never routed (RFC 5737).
-IP_PLACEHOLDER = "192.0.2.1"
+#: The placeholder for a value that an application may parse as an IP address. It is the dummy address of RFC 7600, which is never routed.
+IP_PLACEHOLDER = "192.0.0.8"
+PLACEHOLDERS = (PLACEHOLDER, IP_PLACEHOLDER)
 #: The URLs and the host variables of well-known databases, caches and brokers. A lab's guard does not depend on these lists.
 SERVER_URL = re.compile(
     r"(?i)(postg|psql|pgsql|mysql|maria|mssql|oracle|mongo|cockroach|clickhouse|redis|valkey|amqp)[\w+]*://|.*\bdbname="
@@ -69,7 +70,7 @@ def is_local(address: str) -> bool:
 def is_real(address: str) -> bool:
     """Return whether an address could lead out of a lab."""
     host = address.rpartition("@")[2]
-    return bool(host) and not host.startswith("/") and not is_local(address) and host.partition(":")[0] != PLACEHOLDER
+    return bool(host) and not host.startswith("/") and not is_local(address) and host.partition(":")[0] not in PLACEHOLDERS
 
 
 def names_host(name: str) -> bool:

@@ -60,7 +60,7 @@ def placeholder(name: str, value: str) -> str:
     if "://" in value or names_host(name):
         return stand_in(value)
     with suppress(ValueError):
-        ipaddress.ip_address(re.split(r"[,;\s]", value)[0])
+        ipaddress.ip_interface(re.split(r"[,;\s]", value)[0])
         return IP_PLACEHOLDER
     return PLACEHOLDER
 
