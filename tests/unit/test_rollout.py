@@ -150,8 +150,8 @@ def fleet_of(sizes):
     return {host: {"__celery_app_checked": {"queues": own, "runs_workers": True, "current": OLD}} for host, own in queues.items()}
 
 
-def batches_of(hostvars):
-    groups = {"celery_worker": list(hostvars)}
+def batches_of(hostvars, beats=()):
+    groups = {"celery_worker": list(hostvars), "celery_beat": list(beats)}
     order = iter(switch_order(groups, hostvars))
     return [list(itertools.islice(order, size)) for size in batch_sizes(groups, hostvars)]
 
@@ -193,6 +193,19 @@ def test_beat_and_new_hosts_switch_after_all_workers():
     others = {"beat": {"__celery_app_checked": {"current": OLD}}, "added": {"__celery_app_checked": {"queues": ["mail"]}}}
 
     assert batches_of(fleet_of({"mail": 7}) | others)[7:] == [["beat", "added"]]
+
+
+def test_first_host_of_each_queue_switches_before_its_other_hosts():
+    batches = batches_of(fleet_of({"api": 2, "shop": 24}))
+
+    assert batches[:2] == [["api-00"], ["api-01", "shop-00"]]
+    assert len(batches[2]) == 6
+
+
+def test_redundant_beats_switch_one_at_a_time():
+    beats = {name: {"__celery_app_checked": {"current": OLD}} for name in ("beat1", "beat2")}
+
+    assert batches_of(fleet_of({"mail": 6}) | beats, beats)[6:] == [["beat1"], ["beat2"]]
 
 
 def test_hosts_of_another_application_do_not_enlarge_the_batches_of_a_rollback():

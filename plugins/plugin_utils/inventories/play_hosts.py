@@ -11,6 +11,8 @@ Hostvars = Mapping[str, Mapping[str, Any]]
 #: The results of the check that make a host a better canary, most important first. A host whose test has not passed precedes the others,
 #: so that a repeated deploy stops there again.
 _SWITCHES_EARLIER = ("runs_workers", "current", "untested", "new_revision")
+#: Counts as a queue of each beat host, so that an application's redundant beats do not switch together. No real queue has this name.
+_BEAT = ""
 _SWITCHING = "celery_worker:celery_beat"
 
 
@@ -42,31 +44,38 @@ def batch_sizes(groups: Mapping[str, Sequence[str]], hostvars: Hostvars) -> list
 
 
 def _batches(groups: Mapping[str, Sequence[str]], hostvars: Hostvars) -> Iterator[list[str]]:
-    """Yield one host, and then batches with at most a quarter of all hosts and of each queue's hosts."""
+    """Yield one host, and then batches with at most a quarter of all hosts and of each queue's hosts.
+
+    A queue's second host waits for its first, because a release may fail only for one application or queue.
+    """
     found = {host: hostvars[host].get("__celery_app_checked") for host in hosts_of(groups, _SWITCHING) if host in hostvars}
     checks = {host: check for host, check in found.items() if check is not None}
-    queues = {host: _served_queues(check) for host, check in checks.items()}
+    beats = set(groups.get("celery_beat", ()))
+    queues = {host: _served_queues(check, host in beats) for host, check in checks.items()}
     consumers = Counter(queue for served in queues.values() for queue in served)
     waiting = sorted(checks, key=lambda host: ([not checks[host].get(key) for key in _SWITCHES_EARLIER], host))
     size = 1
+    tested: set[tuple[str, str]] = set()
     while waiting:
         batch: list[str] = []
-        room = {queue: _quarter(count) for queue, count in consumers.items()}
+        room = {queue: _quarter(count) if queue in tested else 1 for queue, count in consumers.items()}
         # Beat and new hosts wait until all workers have switched, although a batch may have room for them.
         for host in [host for host in waiting if checks[host].get("runs_workers")] or waiting:
             if len(batch) < size and all(room[queue] for queue in queues[host]):
                 batch.append(host)
                 room |= {queue: room[queue] - 1 for queue in queues[host]}
         yield batch
+        tested.update(queue for host in batch for queue in queues[host])
         waiting = [host for host in waiting if host not in batch]
         size = _quarter(len(checks))
 
 
-def _served_queues(check: Mapping[str, Any]) -> set[tuple[str, str]]:
-    """Return the application and the name of each queue that a host serves. A new or drained host serves none."""
-    if not check.get("runs_workers"):
-        return set()
-    return {(check.get("application", ""), queue) for queue in check.get("queues", ())}
+def _served_queues(check: Mapping[str, Any], has_beat: bool) -> set[tuple[str, str]]:
+    """Return the application and the name of each queue that a host serves. The workers of a new or drained host serve none."""
+    names = list(check.get("queues", ())) if check.get("runs_workers") else []
+    if has_beat:
+        names.append(_BEAT)
+    return {(check.get("application", ""), name) for name in names}
 
 
 def _quarter(count: int) -> int:
