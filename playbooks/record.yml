@@ -33,4 +33,6 @@
 
     - name: Show the plan or the summary at the end of the run
       ansible.builtin.import_tasks: tasks/end_notes.yml
+      # A recovery has its own report, and has not restored the data yet.
+      when: __recover is not defined
       tags: [always]
