@@ -274,6 +274,22 @@ def test_outcome_has_the_headers_of_the_application_but_not_of_the_message(backe
     assert not {"compression", "celery_platform_stamp"} & seen.headers.keys()
 
 
+class InvalidFields(Exception):
+    """Like Django's ValidationError, this keeps other exceptions in an attribute that its text needs."""
+
+    def __str__(self):
+        return ", ".join(map(str, getattr(self, "errors", ["invalid"])))
+
+
+def test_exception_has_a_text_although_its_attribute_was_not_portable(backend, seen):
+    error = InvalidFields()
+    error.errors = [ValueError("email")]
+
+    Outcome.of("FAILURE", "task", error, run()).postpone(backend)
+
+    assert str(Outcome.received(backend, seen.sent[0][1][0]).value) == "invalid"
+
+
 def test_exception_that_cannot_be_rebuilt_is_stored_as_celery_reads_it(backend, seen):
     error = ExceptionGroup("failed", [KeyError()])
     backend.store_result("undisturbed", error, "FAILURE")

@@ -152,6 +152,12 @@ def _exception_from(backend: Backend, stored: Any, attributes: Mapping[str, Any]
         # Keep an attribute that the constructor has set if the stored value is None or equal. It may have a richer type, such as an Enum.
         if name not in vars(error) or value not in (None, vars(error)[name]):
             vars(error)[name] = value
+    try:
+        str(error)
+        repr(error)
+    except Exception:
+        # The exception's text needs an attribute that was not portable, so an errback could not even log it.
+        return backend.exception_to_python(stored)
     return error
 
 
