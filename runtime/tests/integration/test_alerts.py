@@ -7,6 +7,7 @@ import re
 import shlex
 import signal
 import time
+import uuid
 from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
@@ -100,6 +101,15 @@ def test_worker_sends_alerts_for_failures_and_lost_connections(shop: Site, webho
     assert all(text.startswith("*one@host*\n") for text in webhook.texts)
     for hidden in ("card-4111", "pa55word", "second line", "Retry"):
         assert hidden not in told
+
+
+def test_failure_of_a_task_whose_id_is_a_uuid_object_is_reported(shop: Site, webhook: Webhook) -> None:
+    task_id = uuid.uuid4()
+    with shop.worker("--without-mingle"):
+        shop.producer().send_task("pay", ("card",), task_id=task_id)
+        wait_for("the alert", lambda: "pay failed" in webhook.all(), why=shop.log)
+
+    assert f"[{task_id}]" in webhook.all()
 
 
 @pytest.mark.parametrize("encryption", ["on", pytest.param("migrate", marks=only_in_test_all)])

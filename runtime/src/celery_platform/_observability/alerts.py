@@ -102,7 +102,7 @@ class AlertHooks:
             self.killed.add(request.worker_pid)
         task = task_fields(request.name, Context(request.request_dict))
         detail = f"(queue {task['queue']}, host {socket.gethostname()}, attempt {task['attempt']})"
-        detail += f". Details: celery-stack {self._details_command} {shlex.quote(request.id)}"
+        detail += f". Details: celery-stack {self._details_command} {shlex.quote(str(request.id))}"
         if self._shows_errors:
             first_line = self.alerts.mask(str(exception).partition("\n")[0])[:MAX_SUMMARY_LENGTH]
             detail = f"{first_line} {detail}"

@@ -77,12 +77,12 @@ class Webhook:
         self._closing = threading.Event()
         self._thread = threading.Thread(target=self._run, name="alerts", daemon=True)
 
-    def add(self, title: str, detail: str = "", task_id: str = "") -> None:
-        """Queue an alert. Never blocks."""
+    def add(self, title: str, detail: str = "", task_id: object = "") -> None:
+        """Queue an alert. Never blocks. A task's ID can also be a UUID or a number."""
         if len(self._pending) == MAX_PENDING:
             self._dropped += 1
         # Mask before truncating, or part of a secret could remain. Line breaks are removed, because each alert takes one line.
-        self._pending.append(Alert(*(one_line(self.mask(text))[:MAX_LINE_LENGTH] for text in (title, detail, task_id))))
+        self._pending.append(Alert(*(one_line(self.mask(text))[:MAX_LINE_LENGTH] for text in (title, detail, str(task_id)))))
 
     def start(self) -> bool:
         """Start the thread, or return False if it was already started. Call this in the main process, after the pool has forked."""
