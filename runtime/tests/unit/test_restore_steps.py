@@ -94,6 +94,7 @@ def test_restore_makes_the_expected_decision_for_each_line(restore, lines, facts
     [
         ("redis://", True, "restored"),
         ("sentinel://", True, "restored"),
+        ("shop.Backend+redis://", True, "restored"),
         ("redis://", False, "finished"),
         ("django-db", True, "finished"),
     ],

@@ -10,6 +10,7 @@ import base64
 import hashlib
 import json
 import logging
+import re
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
@@ -91,7 +92,7 @@ class Restore:
     """
 
     def __init__(self, app: Celery, store: Store, settings: Settings, situation: rules.Situation, present: Iterable[str]) -> None:
-        if not str(app.conf.result_backend).startswith(("redis", "sentinel")):
+        if not re.search(r"(^|\+)(redis|sentinel)", str(app.conf.result_backend)):
             # Another backend keeps its own counts of chords, so the results that Redis has lost belong to other applications.
             situation = replace(situation, has_lost_results=False)
         self._app, self._store, self._settings, self._situation = app, store, settings, situation
