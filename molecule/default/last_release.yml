@@ -8,6 +8,7 @@
       ansible.builtin.command:
         argv: ["{{ ansible_playbook_python }}", -m, support.collection, "{{ playbook_dir }}/inventory", --released]
         chdir: "{{ playbook_dir | dirname | dirname }}/tests"
+      environment: {CELERY_PLATFORM_AGENT: "yes"}
       vars:
         ansible_become: false
         ansible_python_interpreter: "{{ ansible_playbook_python }}"

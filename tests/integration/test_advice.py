@@ -90,6 +90,7 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Project:
     return Project(folder)
 
 
+@pytest.mark.slow
 def test_switch_to_rabbitmq_gets_its_secrets_in_an_encrypted_vault(project: Project) -> None:
     project.write(ONE_HOST | {"rabbitmq": ["one"]}, celery_broker="rabbitmq", rabbitmq_minimum_nodes=1)
     project.encrypt()
@@ -116,6 +117,7 @@ def test_secret_in_another_inventory_source_is_kept(project: Project) -> None:
     assert VAULT.keys().isdisjoint(yaml.safe_load(project.vault.read_text()))
 
 
+@pytest.mark.slow
 def test_advised_command_generates_secrets_for_three_hosts(project: Project) -> None:
     project.write(THREE_HOSTS)
 
@@ -124,6 +126,7 @@ def test_advised_command_generates_secrets_for_three_hosts(project: Project) -> 
     assert project.problems() == ""
 
 
+@pytest.mark.slow
 def test_vault_variable_that_the_example_lacks_is_generated(project: Project) -> None:
     users = [{"name": "operator", "password": "{{ vault_monitoring_proxy_password }}"}]
     project.write(ONE_HOST | {"monitoring": ["one"], "celery_flower": ["one"]}, monitoring_proxy_users=users, alertmanager_webhook="")
@@ -144,6 +147,7 @@ def test_weak_secret_is_replaced(project: Project) -> None:
     assert project.problems() == ""
 
 
+@pytest.mark.slow
 def test_secret_of_the_application_is_generated_once_it_is_listed(project: Project) -> None:
     project.write(celery_app_secret_environment={"SECRET_KEY": "{{ vault_shop_secret_key }}"})
     problems = project.problems()
@@ -155,6 +159,7 @@ def test_secret_of_the_application_is_generated_once_it_is_listed(project: Proje
     assert project.problems() == ""
 
 
+@pytest.mark.slow
 def test_advised_command_generates_secrets_for_a_copied_example(project: Project) -> None:
     shutil.copytree(REPOSITORY / "inventories/production", project.inventory, ignore=shutil.ignore_patterns("vault.yml"))
 
@@ -223,6 +228,7 @@ def test_several_secrets_from_standard_input_are_imported(project: Project) -> N
     assert set(yaml.safe_load(project.vault.read_text()).values()) > {"one", "two"}
 
 
+@pytest.mark.slow
 def test_passphrase_for_create_ca_is_generated(project: Project) -> None:
     project.write(ONE_HOST | {"pki": ["one"]})
 
@@ -232,6 +238,7 @@ def test_passphrase_for_create_ca_is_generated(project: Project) -> None:
     assert [path.name for path in project.inventory.rglob("ca.crt")] == ["ca.crt"]
 
 
+@pytest.mark.slow
 def test_ca_for_a_job_is_created_in_advance(project: Project) -> None:
     passphrase = VAULT["vault_redis_requirepass"].swapcase()
     project.write(ONE_HOST | {"pki": ["one"]}, pki_ca_passphrase=passphrase)
@@ -248,6 +255,7 @@ def test_ca_for_a_job_is_created_in_advance(project: Project) -> None:
     assert project.problems() == ""
 
 
+@pytest.mark.slow
 def test_advised_command_adds_a_host_to_a_project_without_hosts(project: Project) -> None:
     obstacle = "The inventory has no host"
     output = project.run("celery-stack init; true")

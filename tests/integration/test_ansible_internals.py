@@ -75,6 +75,7 @@ def test_controller_code_uses_only_the_listed_private_names():
     assert {name for name in used - defined - listed - STANDARD if re.match("_[^_]", name)} == set()
 
 
+@pytest.mark.slow
 @pytest.mark.needs(*NEEDS)
 def test_command_succeeds_with_one_warning_if_private_names_are_renamed(host):
     copy = host.folder / "renamed/ansible"

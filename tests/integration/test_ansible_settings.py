@@ -45,6 +45,7 @@ def test_role_in_own_play_refuses_another_strategy(project, strategy):
     assert (status, "Check the host" in output) == (2, False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", [(*PLAYBOOK, HISTORY), pytest.param((*COMMAND, "history"), marks=pytest.mark.slow)])
 def test_private_role_vars_is_refused_until_the_advice_is_followed(project, command):
     project.write({"ansible.cfg": "[defaults]\nprivate_role_vars = true\n"})

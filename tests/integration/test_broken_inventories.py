@@ -123,7 +123,7 @@ def test_outcome_distinguishes_refused_from_accepted_values(tmp_path, files, val
 @pytest.mark.parametrize(
     ("name", "value"),
     [
-        *(pytest.param(*case, id=case[0]) for case in random.Random(20).sample(CASES, 4)),
+        *(pytest.param(*case, id=case[0]) for case in random.Random(20).sample(CASES, 2)),
         *(pytest.param(*case, id=f"SEED={SEED}-{case[0]}", marks=only_in_test_all) for case in random.Random(SEED).sample(CASES, 40)),
     ],
 )

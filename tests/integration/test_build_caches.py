@@ -50,6 +50,7 @@ def publish_pair(site):
         site.wheel(name, "1.0", files={"cv/core.py": f"# {name}"})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("installer", ["auto", pytest.param("path", marks=pytest.mark.slow)])
 def test_pip_is_used_if_packages_contain_conflicting_files(site, installers, installer):
     publish_pair(site)
@@ -78,6 +79,7 @@ def test_conflicting_package_files_are_reported_if_only_uv_has_the_index(site, m
     assert warning.startswith("The hosts may get different code: 'headless' and 'vision' both contain")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("installer", ["auto", *slow_cases("path")])
 def test_changed_file_on_the_index_is_fetched_again(site, installers, installer):
     site.server.lifetime = 600
@@ -88,6 +90,7 @@ def test_changed_file_on_the_index_is_fetched_again(site, installers, installer)
         assert installed(site, "state") == state
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("installer", "change", "has_cache"),
     [
@@ -133,6 +136,7 @@ def test_other_build_packages_create_a_new_release(site):
     assert archive("gcc", "libpq-dev") == archive("libpq-dev", "gcc") != archive("gcc")
 
 
+@pytest.mark.slow
 def test_new_build_id_downloads_vendored_wheels_again(site):
     lines = requirements_file.parse("ledger==1.0", "requirements.txt", site.source)
     site.server.lifetime = 600

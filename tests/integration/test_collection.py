@@ -115,6 +115,7 @@ def test_execution_environment_has_the_controllers_packages_without_pins():
     assert "age" in listed["system"]
 
 
+@only_in_test_all
 def test_wheel_has_only_tracked_files(checkout, product, tmp_path):
     Project(tmp_path).run(sys.executable, "-m", "pip", "wheel", "--no-deps", "--wheel-dir", tmp_path, checkout)
 
@@ -142,6 +143,7 @@ def test_release_build_refuses_an_unpublishable_url(checkout, tmp_path, url):
     assert (status, "without a login" in output, "hidden" in output) == (2, True, False)
 
 
+@only_in_test_all
 def test_git_url_installs_without_distlib(checkout, product, tmp_path):
     project = Project(tmp_path)
     project.write({"distlib.py": "raise ImportError"})
@@ -184,6 +186,7 @@ def initialized(installed, tmp_path_factory):
     return project, inventory
 
 
+@only_in_test_all
 def test_init_ignores_private_files_and_the_unencrypted_vault_but_not_the_ca(initialized):
     project, inventory = initialized
     private = {".vault_pass", "vault-password.txt", "backup.key", ".venv/bin/python", ".lab/id", "backups/shop/redis.age"}

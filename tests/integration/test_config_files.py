@@ -314,6 +314,7 @@ WRONG = {
 }
 
 
+@pytest.mark.slow
 def test_producers_get_the_whole_runtime_package_and_lose_stale_subpackages(tmp_path: Path) -> None:
     tasks = yaml.safe_load((REPOSITORY / "roles/celery_producer/tasks/main.yml").read_text())
     entry = next(task for task in tasks if task["name"] == "Configure producer services")["vars"]["__celery_producer_host_files"][0]

@@ -15,6 +15,7 @@ from ansible.parsing.vault import VaultLib, VaultSecret
 
 from support import REPOSITORY
 from support.console import console
+from support.targets import slow_cases
 from support.waiting import wait_for
 
 slow = pytest.mark.slow
@@ -92,7 +93,7 @@ def test_change_is_not_repeated_after_a_lost_connection(site):
     assert (site.folder / "calls").read_text() == "pause\n"
 
 
-@pytest.mark.parametrize("command", ["pause", "task"])
+@pytest.mark.parametrize("command", ["pause", *slow_cases("task")])
 @pytest.mark.parametrize(("version", "message"), [("0.8.0", b"Deploy the application first."), ("0.10.0", b"Error: Wrong usage")])
 def test_usage_error_of_an_unsupported_runtime_asks_for_a_deploy(site, command, version, message):
     site.program("celery-platform", f"[ $1 = --version ] && exec echo celery-platform {version}; echo Error: Wrong usage >&2; exit 2")
@@ -264,6 +265,7 @@ def test_values_of_encrypted_vaults_stay_in_the_output_of_a_command(site_with_va
     assert "shop 3600 north" in str(json.loads(done.stdout)), done.stderr
 
 
+@pytest.mark.slow
 def test_secret_declared_by_the_ansible_runner_stays_masked(site):
     (site.folder / "secrets.json").write_text(json.dumps({"version": 1, "secrets": ["declared"]}))
 
@@ -276,6 +278,7 @@ def test_secret_declared_by_the_ansible_runner_stays_masked(site):
 OWN_PLAY = {"hosts": "a", "gather_facts": False, "tasks": [{"debug": {"msg": "Lasts for {{ token_ttl }} seconds"}}]}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("own_plays", [[], [OWN_PLAY]], ids=["only-imports", "own-play"])
 def test_vault_is_masked_only_if_the_importing_playbook_has_a_play(site_with_vaults, own_plays):
     site = site_with_vaults
@@ -312,6 +315,7 @@ def test_secret_argument_of_a_module_is_masked_in_its_result(site):
     assert str(site.folder) not in output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("entries", [0, pytest.param(1, marks=slow)])
 def test_status_without_a_beat_host_reports_missing_beat_only_if_the_schedule_has_entries(site, entries):
     answer = {"queues": [], "dead_letters": 0, "health": {"schedule": {"entries": entries, "report_age": None}}}
@@ -338,6 +342,7 @@ def test_status_reports_workers_that_have_no_registered_tasks(site, tasks, is_re
     assert any("has no tasks" in problem for problem in status["problems"]) == is_reported
 
 
+@pytest.mark.slow
 def test_direct_path_and_playbook_give_ssh_the_same_options_and_attempts(site):
     site.program("ssh", 'case "$*" in -O*) ;; *) printf "%s\\n" "$@" >>ssh-$CELERY_STACK_DIRECT;; esac; exit 255')
     (site.folder / "hosts.yml").write_text("celery_worker: {hosts: {a: {ansible_port: 2222, ansible_ssh_retries: 1}}}")
@@ -360,6 +365,7 @@ def test_missing_sudo_password_is_the_only_reported_error(site):
     assert (done.returncode, done.stdout.decode().splitlines()[1:]) == (4, [f"- a {reason}", f"- b {reason}"])
 
 
+@pytest.mark.slow
 def test_history_keeps_the_reason_and_the_affected_tasks(site):
     site.program("celery-platform", """echo 'Tasks affected: 3, named mail (3)' >&2; echo '{"changed": true}'""")
 
@@ -426,6 +432,7 @@ def task_state(site):
     return json.loads(site.run("task", "some-task", "--json").stdout)["applications"]["shop"]["state"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("first", "shown"), [("revoked", "unknown"), ("dead", "unknown"), pytest.param("running", "running", marks=slow)])
 def test_reusable_task_id_is_searched_in_rabbitmq(site, first, shown):
     use_rabbitmq(site, first)

@@ -73,7 +73,7 @@ def test_inventory_has_the_same_hosts_and_variables(tmp_path: Path, monkeypatch:
 
 
 @pytest.mark.parametrize("encrypted", [True, *slow_cases(False)])
-@pytest.mark.parametrize("style", STYLES)
+@pytest.mark.parametrize("style", ["both", *slow_cases("crlf", "bom")])
 def test_secrets_are_generated_and_rotated_in_the_style_of_the_file(tmp_path: Path, style: str, encrypted: bool) -> None:
     library, vault = VaultLib(SECRETS), tmp_path / "group_vars/all/vault.yml"
     content = saved("vault_a:\nvault_b: # second\nvault_c: kept\n", style)
@@ -139,8 +139,10 @@ def test_invisible_mistake_in_variables_is_named(tmp_path: Path, monkeypatch: py
     [
         ("hosts.yml", b"", True, "The inventory has no hosts"),
         ("hosts.yml", "redis:\n  hosts:\u00a0{one: }\n  vars: {}\n".encode(), True, "Line 2 has the character U+00A0"),
-        ("hosts.yml", HOSTS["hosts.yml"].encode("utf-16"), True, "hosts.yml is encoded as UTF-16"),
-        ("hosts.ini", saved(HOSTS["hosts.ini"], "bom"), False, "hosts.ini starts with a byte order mark"),
+        *slow_cases(
+            ("hosts.yml", HOSTS["hosts.yml"].encode("utf-16"), True, "hosts.yml is encoded as UTF-16"),
+            ("hosts.ini", saved(HOSTS["hosts.ini"], "bom"), False, "hosts.ini starts with a byte order mark"),
+        ),
     ],
     ids=["empty", "no-break-space", "utf-16", "bom-without-plugin"],
 )

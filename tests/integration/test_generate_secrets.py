@@ -160,6 +160,7 @@ def test_encrypted_vault_is_unchanged_without_its_password(inventory: Path, encr
     assert vault(inventory).read_bytes() == before
 
 
+@only_in_test_all
 def test_vault_password_can_be_entered_at_a_prompt(inventory: Path) -> None:
     vault(inventory).write_text(PRESENT)
     ansible_vault("encrypt", "--vault-password-file", "first", vault(inventory), folder=inventory.parent)

@@ -33,7 +33,7 @@ def host():
 @pytest.mark.parametrize(
     ("playbook", "policy"),
     [
-        ("site", ""),
+        pytest.param("site", "", marks=slow),
         ("operations.unlock", "Defaults passwd_tries=1"),
         *(pytest.param(f"operations.{name}", "", marks=slow) for name in ("history", "restart", "rollback", "deployed", "drain", "backup")),
     ],
@@ -63,6 +63,7 @@ def test_polling_session_does_not_repeat_a_wrong_password(host, policy):
     assert (host.count("attempts"), output.count("The sudo password is incorrect")) == (1, 6), output
 
 
+@pytest.mark.slow
 def test_lock_keeper_does_not_repeat_a_password_that_has_changed(host):
     host.variables |= {"__lock_seconds": 2, "ansible_ssh_retries": 1}
     change = f"echo 'deploy:*:::::::' > {host.folder}/etc/shadow"
@@ -85,6 +86,7 @@ def test_input_log_gets_no_secret(host, settings):
     assert [text for text in (SECRET, PASSWORD, "ANSIBLE_MODULE_ARGS") if text.encode() in host.recorded_input()] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("settings", [{}, pytest.param({"ansible_pipelining": False}, marks=slow)])
 def test_on_call_command_pipes_nothing_to_a_sudo_that_logs_input(host, settings):
     host.append("etc/sudoers", "Defaults log_input")

@@ -85,6 +85,7 @@ def test_host_of_another_deployment_is_used_only_after_a_move(team, layout):
     assert team.ids() == before | {"p2": before["s1"]}
 
 
+@pytest.mark.slow
 def test_former_host_is_selected_but_aliases_and_hosts_without_an_id_are_not(team):
     team.deploy(*team.inventory("production", "p1 p2"))
     # This host has the files of 0.3.0 below old/.
@@ -98,6 +99,7 @@ def test_former_host_is_selected_but_aliases_and_hosts_without_an_id_are_not(tea
     assert "old is outside this deployment's groups and has files of Celery Platform, but no deployment ID" in team.output
 
 
+@pytest.mark.slow
 @pytest.mark.needs("root")
 def test_replacing_all_hosts_requires_listing_the_former_host(team):
     team.deploy(*team.inventory("production", "old"))
@@ -178,6 +180,7 @@ def test_late_responding_host_has_its_deployment_id_checked_before_locking(team)
     assert "has another deployment ID" in team.output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("operation", ["history", pytest.param("unlock", marks=pytest.mark.slow)])
 def test_operation_skips_a_dead_host_and_contacts_no_unrelated_host(team, operation):
     team.deploy(*team.inventory("production", "p1 p2 former"))

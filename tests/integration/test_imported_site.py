@@ -36,11 +36,12 @@ def asserting(*conditions, **keywords):
     return {"hosts": "all", "tasks": [{"assert": {"that": list(conditions)}}], **keywords}
 
 
-@pytest.mark.parametrize("option", ["--skip-tags=celery", "--tags=team", *slow_cases("-ewith_celery=false", "--start-at-task=Last")])
+@pytest.mark.parametrize("option", ["--skip-tags=celery", *slow_cases("--tags=team", "-ewith_celery=false", "--start-at-task=Last")])
 def test_later_play_runs_if_the_imported_playbook_is_skipped(project, option):
     assert "last play" in project.run("ansible-playbook", "site.yml", "--check", option, ANSIBLE_HOST_PATTERN_MISMATCH="error")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tag", ["celery", *slow_cases("redis_configure", "always")])
 def test_preflight_runs_if_a_tag_selects_the_import_or_a_role(project, tag):
     status, output = project.attempt("ansible-playbook", "site.yml", "--check", f"--tags={tag}")
@@ -54,6 +55,7 @@ def test_start_at_task_inside_the_imported_playbook_is_refused(project):
     assert (status, "--start-at-task is not supported" in output) == (1, True), output
 
 
+@pytest.mark.slow
 def test_facts_of_other_plays_are_unchanged(project):
     gathered = {"hosts": "one", "gather_subset": ["min"], "environment": {"MARK": "team"}}
     unchanged = asserting("ansible_facts.env.MARK == 'team'", "'memtotal_mb' not in ansible_facts", hosts="one")
@@ -65,6 +67,7 @@ def test_facts_of_other_plays_are_unchanged(project):
     project.run("ansible-playbook", "later.yml")
 
 
+@pytest.mark.slow
 def test_settings_can_read_the_facts_of_another_host(project):
     project.write({"inventory/host_vars/one.yml": "redis_maxmemory: '{{ hostvars.two.ansible_facts.memtotal_mb }}mb'"})
     setting = asserting("redis_maxmemory is match('[0-9]+mb')", hosts="one", gather_facts=False)

@@ -135,6 +135,7 @@ def follow(folder, command, stdin=""):
 has_debians_python = pytest.mark.skipif(not MINORS, reason="needs Python 3.11 or 3.13")
 
 
+@pytest.mark.slow
 @has_debians_python
 def test_advised_commands_resolve_obstacles_and_preserve_edits_and_workers(tmp_path):
     source = f"import os\n{APPLICATION}"
@@ -211,6 +212,7 @@ def test_beat_only_application_is_ready_to_deploy_without_workers(tmp_path):
     assert "Ready to deploy" in output, output
 
 
+@pytest.mark.slow
 @has_debians_python
 def test_application_without_tasks_is_not_reported_as_ready(tmp_path):
     source = "from celery import Celery, signals\napp = Celery(beat_schedule={'mail': {'task': 'mail', 'schedule': 60}})\n"
@@ -250,6 +252,7 @@ def count_rows(**_):
 """
 
 
+@pytest.mark.slow
 @has_debians_python
 def test_system_check_that_needs_the_database_is_listed_as_not_checked(tmp_path):
     write(tmp_path, {"requirements.txt": "celery==5.7.0\ndjango==5.2.20\n", "shop.py": DATABASE_CHECK, "settings.py": "SECRET_KEY = 'a'"})
@@ -260,6 +263,7 @@ def test_system_check_that_needs_the_database_is_listed_as_not_checked(tmp_path)
     assert "Ready to deploy" in output, output
 
 
+@pytest.mark.slow
 @has_debians_python
 def test_advised_command_deploys_a_package_beside_the_workers_directory(tmp_path):
     worker = {"workers/requirements.txt": "celery==5.7.0\n", "workers/shop.py": f"import shared\n{APPLICATION}"}
@@ -278,6 +282,7 @@ UNBUILDABLE = "[build-system]\nrequires = []\nbuild-backend = 'missing_backend'\
 SCRIPTS = "[project]\nname = 'shop'\nversion = '1'\nscripts = {shop = 'shop:mail'}\n"
 
 
+@pytest.mark.slow
 @has_debians_python
 def test_unbuildable_project_is_deployed_uninstalled_and_keeps_its_sample_env_file(tmp_path):
     files = {"requirements.txt": "celery==5.7.0\n", "pyproject.toml": UNBUILDABLE, ".env.example": "REGION=eu\n"}
@@ -305,6 +310,7 @@ def test_printed_command_chooses_between_launch_files_for_later_runs_too(tmp_pat
     assert "concurrency: 1" in (tmp_path / "celery-stack/inventory/group_vars/all/main.yml").read_text()
 
 
+@pytest.mark.slow
 @has_debians_python
 def test_rehearsal_builds_the_release_as_a_deploy_does(tmp_path, monkeypatch):
     schedule = "app.conf.update(beat_schedule={'daily': {'task': 'shop.mail', 'schedule': 86400}}, broker_url='amqp://queue.invalid')\n"
@@ -464,6 +470,7 @@ def without_download(tmp_path, monkeypatch):
     return report
 
 
+@pytest.mark.slow
 def test_standalone_python_comes_from_the_inventorys_archive(tmp_path, without_download):
     download = python_archive.pack(python_archive.copy(tmp_path / "python", zones="/opt/elsewhere/zoneinfo"))
     download["archive"] = "{{ inventory_dir }}/../../../python.tar.gz"
@@ -475,6 +482,7 @@ def test_standalone_python_comes_from_the_inventorys_archive(tmp_path, without_d
     assert not list(tmp_path.glob("managed/cpython*"))
 
 
+@pytest.mark.slow
 def test_path_of_an_installed_python_needs_no_download(without_download):
     path = f"/opt/team/bin/python3.{sys.version_info.minor}"
 

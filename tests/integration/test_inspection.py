@@ -323,6 +323,7 @@ def count():
 """
 
 
+@only_in_test_all
 @pytest.mark.parametrize("is_lab", [False, True])
 def test_database_and_redis_are_recognized_without_django(tmp_path, monkeypatch, is_lab):
     # The operator's shell must not supply a variable.
@@ -573,6 +574,7 @@ def test_all_settings_that_are_not_carried_over_are_listed(tmp_path):
     assert [part for part in (*expected, "variables set REDIS_HOST=VALUE") if part not in text] == []
 
 
+@only_in_test_all
 def test_lab_supplies_nested_variables_and_turns_sentry_off(tmp_path):
     files = application(
         "import redis, sentry_sdk, subprocess",
@@ -730,6 +732,7 @@ def test_database_file_that_the_migration_cannot_write_is_an_obstacle(tmp_path):
     assert "/srv/shop/shop.db, where tasks cannot write" in obstacle.text
 
 
+@only_in_test_all
 def test_lab_finds_the_password_variable_regardless_of_its_name(tmp_path):
     files = django_project(
         "login = {key: os.getenv(f'DB_{key}') for key in ('HOST', 'NAME', 'USER')}",
@@ -781,7 +784,7 @@ def django_database(**parts):
 
 
 @pytest.mark.parametrize(
-    ("name", "host"), [("DBMS_HOST", "db.invalid"), ("PRIMARY", "db.invalid"), *slow_cases(("DBMS_HOST", "localhost"))]
+    ("name", "host"), [("DBMS_HOST", "db.invalid"), *slow_cases(("PRIMARY", "db.invalid"), ("DBMS_HOST", "localhost"))]
 )
 def test_lab_replaces_a_database_whose_variables_have_unfamiliar_names(tmp_path, name, host):
     names = {"HOST": name, "PORT": "DOOR", "NAME": "SCHEMA", "USER": "ACCOUNT", "PASSWORD": "PHRASE"}
@@ -832,8 +835,10 @@ def install_alembic(work, script):
     [
         ("shop.engine.begin().__enter__()", ""),
         ("sqlalchemy.create_engine('postgresql+psycopg2://db.invalid/shop').connect()", "does not supply its database at db.invalid"),
-        ("other = sqlalchemy.create_engine('postgresql+psycopg2://db.invalid/shop'); shop.engine.connect()", "database at db.invalid"),
-        ("raise KeyError('SCHEMA')", "`alembic current` failed, because it exited with status 1: KeyError: 'SCHEMA'"),
+        *slow_cases(
+            ("other = sqlalchemy.create_engine('postgresql+psycopg2://db.invalid/shop'); shop.engine.connect()", "database at db.invalid"),
+            ("raise KeyError('SCHEMA')", "`alembic current` failed, because it exited with status 1: KeyError: 'SCHEMA'"),
+        ),
     ],
 )
 def test_lab_runs_alembic_only_on_its_own_database(tmp_path, connect, problem):
@@ -864,12 +869,12 @@ ONE_FORM = application(
 )
 
 
+@only_in_test_all
 @pytest.mark.parametrize(
     ("given", "expected"),
     [
         ({"POSTGRES_HOST": "db"}, {"POSTGRES_HOST", "POSTGRES_USER"}),
-        ({"DATABASE_URL": "postgresql://db/shop"}, {"DATABASE_URL"}),
-        ({}, {"DATABASE_URL"}),
+        *slow_cases(({"DATABASE_URL": "postgresql://db/shop"}, {"DATABASE_URL"}), ({}, {"DATABASE_URL"})),
     ],
 )
 def test_lab_gets_the_database_address_in_only_one_form(tmp_path, given, expected):
@@ -886,7 +891,8 @@ def test_second_form_of_the_address_does_not_hide_the_real_error(tmp_path):
     assert "no licence" in obstacle.text
 
 
-@pytest.mark.parametrize("read", ["os.getenv('DATABASE_URL')", "os.environ['DATABASE_URL']"])
+@only_in_test_all
+@pytest.mark.parametrize("read", ["os.getenv('DATABASE_URL')", *slow_cases("os.environ['DATABASE_URL']")])
 def test_lab_supplies_the_url_that_a_start_script_derives(tmp_path, read):
     assert "DATABASE_URL" in lab(tmp_path, application(read), {"POSTGRES_HOST": "db"}).variables()
 

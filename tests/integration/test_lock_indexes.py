@@ -219,6 +219,7 @@ def test_indexes_of_the_inventory_replace_those_of_the_lock_file(shop):
     assert build(shop, environment=environment) == "private"
 
 
+@only_in_test_all
 def test_wheel_without_a_published_hash_is_taken_from_its_url(shop):
     shop.private.publishes_hashes = False
     shop.run("lock")

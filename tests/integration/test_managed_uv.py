@@ -122,6 +122,7 @@ def test_upload_is_verified_and_replaces_other_versions(absent: ManagedUv, tmp_p
     assert list(path.parent.glob("uv-*")) == [path]
 
 
+@only_in_test_all
 def test_release_built_by_pip_is_reused_without_uploading_uv(site: Site, absent: ManagedUv) -> None:
     site.build(REQUIREMENTS)
     first = installed(site, "queue.py")

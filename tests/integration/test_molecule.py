@@ -9,6 +9,7 @@ import yaml
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.controller.disposable import JOB_MARKERS
 
 from support import REPOSITORY
+from support.targets import slow_cases
 
 
 @pytest.fixture(scope="module")
@@ -24,7 +25,7 @@ def archive(tmp_path_factory):
 
 # The Django scenario has no inventory until `molecule create` has run.
 @pytest.mark.needs("clone")
-@pytest.mark.parametrize("scenario", ["default", "django"])
+@pytest.mark.parametrize("scenario", ["default", *slow_cases("django")])
 def test_scenario_loads_without_git(archive, tmp_path, scenario):
     environment = os.environ | {"ANSIBLE_HOME": str(tmp_path), "MOLECULE_EPHEMERAL_DIRECTORY": str(tmp_path / "molecule")}
 

@@ -133,6 +133,7 @@ def test_cached_archive_is_validated_again_with_other_variables(python, tmp_path
         _python_archive.package(*arguments, **download)
 
 
+@pytest.mark.slow
 def test_dry_run_of_the_preflight_refuses_the_archive(python, tmp_path):
     set_zones(python, "/opt/elsewhere")
     variables = {

@@ -73,6 +73,7 @@ def test_every_component_gets_its_secrets_once(inventory: Path) -> None:
     assert (generate(inventory)["remarks"], contents(inventory)) == (["There is no secret to generate."], after)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("value", ["short", "", None])
 def test_unusable_password_in_the_settings_is_replaced_as_advised(inventory: Path, value: str | None) -> None:
     problems = site(inventory, vault={"vault_celery_app_redis_password": SECRET}, redis_requirepass=value).judge_hosts()
@@ -132,6 +133,7 @@ def test_each_application_gets_its_own_password(inventory: Path) -> None:
     assert len(set(variables(inventory, "all/vault.yml").values())) == 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("file", ["host_vars/one.yml", "group_vars/celery_worker.yml"])
 @pytest.mark.parametrize("prefix", ["", "celery_platform_"])
 def test_password_is_not_generated_if_some_hosts_already_have_it(inventory: Path, file: str, prefix: str) -> None:

@@ -128,6 +128,7 @@ def hold(old, file):
     return task
 
 
+@only_in_test_all
 def test_only_verified_or_explicitly_listed_services_are_selected(site):
     both = ["supervisor:beat", "supervisor:worker"]
     assert [len(Table.read().services_of(name)) > 0 for name in ("shop.celery:app", "shopping")] == [True, False]
@@ -191,6 +192,7 @@ def test_background_worker_finishes_its_task_while_its_program_stays_stopped(sit
         (site.old.folder / "finish").touch()
 
 
+@only_in_test_all
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 @pytest.mark.needs("root")
 def test_rollback_and_watchdog_restart_the_programs_with_their_revoked_ids(site):

@@ -187,6 +187,7 @@ def test_lab_explains_a_machine_without_namespaces(tmp_path):
     assert "celery-stack init --host" in run.stdout
 
 
+@only_in_test_all
 @pytest.mark.needs("root")
 def test_invalid_settings_are_reported_before_a_lab_host_starts(inventory: Path, tmp_path: Path) -> None:
     """The run starts in another directory, so this also checks that Ansible finds the collection's plugins there."""

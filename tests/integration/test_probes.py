@@ -56,6 +56,7 @@ def test_argument_of_the_wrong_type_does_not_stop_other_probes():
     assert list(result["found"]) == ["good"]
 
 
+@pytest.mark.slow
 @pytest.mark.needs("root")
 def test_status_of_rabbitmq_names_an_alarm_and_a_stopped_application(tmp_path, monkeypatch):
     with running_rabbitmq(tmp_path, f"listeners.tcp.1 = 127.0.0.1:{free_port()}\ndisk_free_limit.absolute = 1000000GB\n") as control:

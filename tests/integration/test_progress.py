@@ -105,6 +105,7 @@ def test_each_active_play_prints_one_line_and_details_go_to_the_log(tmp_path: Pa
         assert logged in run.log
 
 
+@only_in_test_all
 def test_on_a_terminal_the_running_task_is_shown_in_place(tmp_path: Path) -> None:
     run = Run(tmp_path, PLAYS, terminal=True)
     assert run.code == 0, run.shown

@@ -57,6 +57,7 @@ def test_project_is_installed_in_place_with_its_version_from_git(tmp_path, backe
     assert subprocess.check_output([found.venv / "bin/python", "-I", "-c", SHOW], text=True).split() == ["1.2.3", "2"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("table", ["force-include", *slow_cases("sources")])
 def test_files_that_hatch_moves_into_the_package_are_installed(tmp_path, table):
     build = 'requires = ["hatchling"]\nbuild-backend = "hatchling.build"'
@@ -89,6 +90,7 @@ def installed(tmp_path, name, files):
 JOBS = "from celery import Celery\napp = Celery()\n"
 
 
+@pytest.mark.slow
 def test_project_that_names_its_own_directory_is_built_under_that_name(tmp_path):
     build = '[build-system]\nrequires = ["poetry-core"]\nbuild-backend = "poetry.core.masonry.api"\n'
     project = '[tool.poetry]\nname = "shop"\nversion = "1"\npackages = [{include = "server", from = ".."}]\n'
@@ -98,6 +100,7 @@ def test_project_that_names_its_own_directory_is_built_under_that_name(tmp_path)
     assert python("import server.jobs, importlib.metadata as m; print(m.version('shop'))") == "1"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("backend", "table"),
     [

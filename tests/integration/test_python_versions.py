@@ -27,6 +27,7 @@ def test_package_requires_the_python_of_the_checkout():
     assert list(required.filter(f"3.{minor}" for minor in range(30))) == [CONTROLLER]
 
 
+@pytest.mark.slow
 @pytest.mark.needs("python3-venv")
 def test_make_refuses_an_older_python_and_replaces_its_environment(tmp_path):
     clone = Controller(tmp_path / "clone").folder

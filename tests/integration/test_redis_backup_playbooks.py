@@ -150,6 +150,7 @@ def test_saved_tasks_are_counted_by_queue(tmp_path):
         assert contents.queue_counts(client) == {"shop": {"mail": 2, "later": 1, "running": 1}, "blog": {"mail": 1}}
 
 
+@pytest.mark.slow
 def test_backup_on_a_disposable_controller_is_not_recorded(site):
     before = site.record.read_text()
 
@@ -259,6 +260,7 @@ def test_tasks_of_redis_are_not_restored_for_an_application_on_rabbitmq(site):
     assert "Restored 1 tasks to review" in site.run("restore")
 
 
+@pytest.mark.slow
 def test_deploy_expects_backups_without_redis(tmp_path):
     site = Site(tmp_path, port=0)
     (tmp_path / "inventory/hosts.yml").write_text(json.dumps({"all": {"children": {"rabbitmq": {"hosts": {"data": None}}}}}))

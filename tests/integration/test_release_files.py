@@ -75,6 +75,7 @@ def clone(repository: Path) -> Path:
     return repository
 
 
+@pytest.mark.slow
 def test_workflow_builds_the_release_from_the_last_commit(clone: Path) -> None:
     (clone / "docs/logins.txt").write_text("private")
     (clone / "runtime/src/celery_platform/private.py").write_text("private")

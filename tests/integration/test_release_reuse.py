@@ -263,6 +263,7 @@ def test_git_requirement_is_reused_only_if_it_names_a_commit(site: Site) -> None
         assert (shares(first, deploy(site, pinned)), server.given) == (True, [])
 
 
+@only_in_test_all
 @pytest.mark.parametrize("uv", ["", *slow_cases(UV)], ids=["pip", "uv"])
 def test_application_wheel_built_under_its_directory_name_is_replaced_in_each_release(site: Site, uv: str) -> None:
     releases = []

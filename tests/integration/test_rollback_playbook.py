@@ -154,6 +154,7 @@ def test_task_broken_on_the_second_host_follows_the_rollback_policy(tmp_path, va
     assert ("Also rolled back, because this run had switched them: one" in shown) == (releases == "aaa")
 
 
+@pytest.mark.slow
 def test_release_rejection_is_reported_with_the_state_of_every_other_host(tmp_path):
     site = Site(tmp_path)
     site.hosts = {name: {} for name in ("down", "one", "two", "untestable", "excluded")}
@@ -197,6 +198,7 @@ def test_other_hosts_follow_the_verdict_on_the_restored_release(tmp_path, restor
     assert "failed" not in "".join(path.read_text() for path in tmp_path.glob("*/opt/releases/.history.json"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_needed", [False, pytest.param(True, marks=pytest.mark.slow)])
 def test_rollback_drains_a_host_without_the_previous_release_unless_it_is_needed(tmp_path, is_needed):
     site = Site(tmp_path)

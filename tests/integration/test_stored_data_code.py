@@ -132,6 +132,7 @@ def test_image_with_an_unsupported_runtime_is_refused(releases):
         releases.check()
 
 
+@only_in_test_all
 def test_rollback_to_the_oldest_supported_runtime_passes_its_check(releases):
     releases.use_runtime("next", "409627a")
     assert "shop.mail" in releases.check("--broker", rollback="back")["wanted"]["shop"]["code"]["tasks"]

@@ -40,6 +40,7 @@ def stack(tmp_path):
     return run
 
 
+@pytest.mark.slow
 def test_encrypted_vault_is_changed_only_with_its_password(stack, tmp_path):
     stack("vault encrypt --vault-id live@right")
     before = {file: file.read_text() for file in tmp_path.rglob("*.yml")}
@@ -80,6 +81,7 @@ def test_invalid_variables_command_is_refused(stack, words, message):
     assert message in stack(f"variables {words}", 2)
 
 
+@pytest.mark.slow
 def test_unencrypted_secret_is_reported_until_the_advice_is_followed(stack):
     assert "API_KEY: set in the vault, not encrypted" in stack("variables set API_KEY", stdin="hunter2")
     advice = stack("variables set API_KEY", stdin="hunter2").partition("is not encrypted. Before you commit it, run: celery-stack -i shop")[
@@ -91,6 +93,7 @@ def test_unencrypted_secret_is_reported_until_the_advice_is_followed(stack):
     assert stack("variables set API_KEY --vault-id right", stdin="hunter2") == "Nothing was changed.\n"
 
 
+@pytest.mark.slow
 def test_ansible_reads_a_secret_that_was_encrypted_inline(stack, tmp_path):
     inline = VaultLib().encrypt("old", VaultSecret(FILES["right"].encode())).decode()
     write(tmp_path, {"shop/hosts.yml": FILES["shop/hosts.yml"] + f"all: {{vars: {{other: !vault {json.dumps(inline)}}}}}\n"})
@@ -137,6 +140,7 @@ def test_import_leaves_only_harmless_values_in_the_inventory(stack, tmp_path):
     assert "shop-uploads" not in (tmp_path / "shop/group_vars/all/vault.yml").read_text()
 
 
+@pytest.mark.slow
 def test_git_ignores_a_new_vault_until_it_is_encrypted(stack, tmp_path):
     (tmp_path / "shop/group_vars/all/vault.yml").unlink()
     subprocess.run(["git", "init", "--quiet"], cwd=tmp_path, check=True)

@@ -168,6 +168,7 @@ RECORD = {"celery_platform.stack._secret_history": {"roles": ["redis"], "record"
 REDIS = {"hosts": "[redis]\none\ntwo\n", "group_vars/all/main.yml": "redis_requirepass: '{{ vault_redis }}'\n"}
 
 
+@pytest.mark.slow
 def test_outdated_vault_is_refused(project: Path) -> None:
     write(project, REDIS | {"group_vars/all/vault.yml": VAULT})
     for options in ([], ["-e", f"vault_redis={NEW}"]):

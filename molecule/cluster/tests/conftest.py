@@ -2,11 +2,16 @@
 
 import pytest
 
+#: The tests of test_console.py that check behaviour which is particular to RabbitMQ, and are quick enough for CI.
+CONSOLE_IN_CI = ("test_failed_task_is_replayed", "test_mistyped_id", "test_backlog_is_counted")
+
 
 def pytest_itemcollected(item):
     # The quickstart host runs the same files, in less than half the time.
     if item.path.name == "test_switch.py" or (item.path.name == "test_console.py" and item.get_closest_marker("slow")):
         item.add_marker(pytest.mark.nightly)
+    elif item.path.name == "test_console.py" and not item.name.startswith(CONSOLE_IN_CI):
+        item.add_marker(pytest.mark.slow)
 
 
 @pytest.hookimpl(trylast=True)

@@ -13,6 +13,7 @@ pytestmark = pytest.mark.needs("chromium-driver")
 testinfra_hosts = ["ansible://data1"]
 
 
+@pytest.mark.slow
 def test_scheduled_task_is_listed_and_cancelled_without_a_node(node, tmp_path):
     task = str(uuid.uuid4())
     node.celery_python(f"app.send_task('orders.tasks.batch_import', [0], countdown=86_400, task_id={task!r})")

@@ -9,15 +9,7 @@ from support import plans
 
 testinfra_hosts = ["ansible://celery_worker"]
 
-*CASES, BACK = plans.cases(plans.CHANGES)
-#: The number of changes that CI deploys before it returns to the inventory.
-IN_CI = 1
-
-
-@pytest.mark.promise("A dry run ends with a plan")
-@pytest.mark.parametrize("case", [*CASES[:IN_CI], *(pytest.param(case, marks=pytest.mark.slow) for case in CASES[IN_CI:]), BACK])
-def test_plan_and_summary_name_what_the_deploy_does(node, case, tmp_path):
-    plans.assert_plan_is_true({node.variables["inventory_hostname"]: node}, case, tmp_path)
+FIRST, *OTHERS = plans.cases(plans.CHANGES)
 
 
 def test_role_in_a_custom_play_reports_a_planned_restart_and_hides_secrets(node, tmp_path):
@@ -29,3 +21,9 @@ def test_role_in_a_custom_play_reports_a_planned_restart_and_hides_secrets(node,
     output = plans.without_colours(run.stdout)
     assert re.search(r"Start the services with the new revision.*\nchanged: ", output), output[-3000:] + run.stderr
     assert ("(item=command 1)" in output, "Password91" in output) == (True, False)
+
+
+@pytest.mark.promise("A dry run ends with a plan")
+@pytest.mark.parametrize("case", [FIRST, *(pytest.param(case, marks=pytest.mark.slow) for case in OTHERS)])
+def test_plan_and_summary_name_what_the_deploy_does(node, case, tmp_path):
+    plans.assert_plan_is_true({node.variables["inventory_hostname"]: node}, case, tmp_path)

@@ -118,6 +118,7 @@ def test_killed_redis_keeps_acknowledged_writes(node: Node) -> None:
     assert node.redis_admin().getdel("test:kept") == "yes"
 
 
+@pytest.mark.slow
 def test_preview_shows_the_changed_setting(node: Node) -> None:
     preview = node.run_playbook("--check", "--diff", "--tags=redis_configure", "--extra-vars=redis_maxmemory=100000001")
 

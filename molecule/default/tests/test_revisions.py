@@ -37,6 +37,7 @@ def kept(node: Node) -> Iterator[None]:
     assert activate(node).returncode == 0
 
 
+@only_in_test_all
 @pytest.mark.usefixtures("kept")
 def test_a_run_that_fails_leaves_settings_and_services_as_they_were(node: Node) -> None:
     before = state(node)

@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from support import REPOSITORY
+from support.targets import slow_cases
 
 testinfra_hosts = ["ansible://celery_worker"]
 
@@ -42,7 +43,7 @@ def run(*command, direct="yes"):
     return subprocess.run(command, env=os.environ | {"CELERY_STACK_DIRECT": direct}, **options)
 
 
-@pytest.mark.parametrize("direct", ["yes", "no"])
+@pytest.mark.parametrize("direct", ["yes", *slow_cases("no")])
 def test_dead_shared_connection_is_replaced(node, laptop, direct):
     stack = laptop(1, "StrictHostKeyChecking accept-new")
     server = int(run(*stack, "ssh", "host1", "-T", "20", "echo", "-n", "$PPID").stdout)
@@ -55,7 +56,7 @@ def test_dead_shared_connection_is_replaced(node, laptop, direct):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-@pytest.mark.parametrize("operation", ["history", "unlock"])
+@pytest.mark.parametrize("operation", ["history", *slow_cases("unlock")])
 def test_questions_come_one_at_a_time_without_a_short_timeout(laptop, operation):
     command = [*laptop(2, "Host host*", "ProxyJump jump"), operation, "-T", "8"]
     child, terminal = pty.fork()

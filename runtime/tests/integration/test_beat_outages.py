@@ -505,6 +505,7 @@ add("postponed", clocked=ClockedSchedule.objects.create(clocked_time=now), one_o
 """
 
 
+@pytest.mark.slow
 def test_django_keeps_edits_that_coincide_with_a_run(shop):
     shop.use("django", EDIT_BEFORE_SAVE)
     in_django(shop, EDITED_ROWS)

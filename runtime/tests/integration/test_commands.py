@@ -104,7 +104,7 @@ def install(shop, project):
 
 @pytest.mark.parametrize(
     ("project", "shop"),
-    [("django", "redis"), ("flask", "rabbitmq"), *slow_cases(("django", "rabbitmq"), ("flask", "redis"))],
+    [("flask", "rabbitmq"), *slow_cases(("django", "redis"), ("django", "rabbitmq"), ("flask", "redis"))],
     indirect=["shop"],
 )
 def test_every_command_works(shop, project, redis_url, request):

@@ -17,6 +17,7 @@ from celery_platform._core.text import PURGED_LINE
 from celery_platform._dead_letters.rabbitmq_store import RabbitStore
 from support.shop import SHOP, letter, shop, store_of
 from support.sites import cli, wait_for
+from support.targets import on_redis_first
 
 __all__ = ["shop"]
 
@@ -213,6 +214,7 @@ def test_tasks_that_are_sent_after_the_count_are_not_set_aside(shop):
     assert documents(shop, "task later")[0]["state"] == "scheduled"
 
 
+@on_redis_first("shop")
 def test_revoked_task_is_not_reported_as_waiting(shop):
     shop.run("python", "-c", "from celery_platform.worker import app\nfor id in 'ab': app.send_task('works', task_id=id)")
 

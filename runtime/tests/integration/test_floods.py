@@ -10,6 +10,7 @@ from celery.exceptions import TaskRevokedError
 
 from support.released_runtime import released_runtime
 from support.sites import cli, wait_for
+from support.targets import on_redis_first
 
 PER_TENANT = json.dumps({"api.*": {"slots": 1, "per": "tenant"}})
 
@@ -29,6 +30,7 @@ def wait_until_ready(limited, ids):
         wait_for(id, limited.app.AsyncResult(id).ready, seconds=120, why=lambda: limited.site.log()[-3000:])
 
 
+@on_redis_first("limited")
 def test_identical_requests_are_coalesced_into_two_runs(limited):
     limited.limit(slots=1, rate="2/s")
     limited.site.set(coalesce='["api.*"]')
@@ -91,6 +93,7 @@ def test_last_request_is_served_after_a_worker_is_killed(limited):
     assert limited.start_times()[-1] > sent
 
 
+@on_redis_first("limited")
 def test_tenant_keeps_its_limit_in_any_spelling_and_blocks_no_other(limited):
     limited.site.set(concurrency_limits=PER_TENANT, encryption="on")
     limited.site.secret(encryption_keys="A" * 43)

@@ -416,6 +416,7 @@ def test_queue_drains_beyond_the_headroom(incident):
     assert incident.server.hlen("shop:dead-letters") == 2
 
 
+@pytest.mark.slow
 @pytest.mark.promise("Many tasks fail")
 def test_redis_that_is_full_of_dead_letters_drains_lists_replays_and_purges(incident):
     # With their whole errors, these dead letters would take 24 MiB. Half of the headroom is 8 MiB.

@@ -8,6 +8,7 @@ import pytest
 
 from support.shop import shop
 from support.sites import Site, cli
+from support.targets import on_redis_first
 
 __all__ = ["shop"]
 
@@ -93,6 +94,7 @@ def measure(site: Site, commands: list[str]) -> dict[tuple[str, str], int]:
 
 
 # The figures may grow by `slack` bytes, because `count` items need not fill two pages, nor Python's free lists.
+@on_redis_first("shop")
 @pytest.mark.parametrize(("count", "size", "slack"), [(20, 30_000, 1_500_000), pytest.param(600, 300, 800_000, marks=pytest.mark.slow)])
 def test_reading_commands_do_not_grow_with_the_stored_items(shop: Site, count: int, size: int, slack: int) -> None:
     commands = [*COMMANDS]
@@ -114,6 +116,7 @@ NO_SPACE = "import resource; resource.setrlimit(resource.RLIMIT_FSIZE, (0, 0))"
 NO_SQLITE = "import sys; sys.modules['sqlite3'] = None"
 
 
+@pytest.mark.slow
 def test_listing_names_the_problem_with_its_temporary_file(shop: Site) -> None:
     shop.run("python", "-c", FILL, "0", "40", "100000")
 

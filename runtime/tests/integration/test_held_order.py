@@ -58,6 +58,7 @@ def run_workload(limited, seed, pool, countdowns):
     return list(jobs.values()), [jobs[id] for id in limited.started(jobs)]
 
 
+@only_in_test_all
 @on_redis
 @pytest.mark.parametrize(("seed", "pool"), [(1, "prefork"), slow(2, "gevent"), slow(3, "solo"), slow(4, "threads")])
 def test_limits_do_not_change_task_order_on_redis(limited, seed, pool):

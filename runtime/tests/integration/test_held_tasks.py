@@ -12,12 +12,13 @@ from support.brokers import lasting_redis
 from support.limited_site import LimitedSite
 from support.sentinels import MASTER, Servers
 from support.sites import free_port, wait_for
-from support.targets import only_in_test_all
+from support.targets import on_redis_first, only_in_test_all
 from support.watchers import running
 
 ONE_RUN = ["task_received", "task_prerun", "start", "end", "task_success", "task_postrun"]
 
 
+@on_redis_first("limited")
 def test_held_tasks_run_in_order_without_extra_signals_or_state_changes(limited):
     limited.limit(rate="50/s", slots=1, reset=60)
     limited.file("signals").touch()

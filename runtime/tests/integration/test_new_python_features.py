@@ -99,6 +99,7 @@ def test_annotations_for_type_checkers_are_not_evaluated(site):
         assert [app.send_task(name, [[1, 2]]).get(30) for name in ("total", "later")] == [3, 3]
 
 
+@pytest.mark.slow
 def test_lazily_imported_tasks_are_unknown_to_both_the_check_and_the_worker(site):
     site.write(LAZY)
     (site.folder / "reports.py").write_text(REPORTS)

@@ -7,6 +7,7 @@ import redis
 
 from support.permissions import APPLICATION, PRODUCER, add_redis_user, allow_producer_control, redis_denials
 from support.sites import wait_for
+from support.targets import on_redis_first
 
 SHOP = """
 import time
@@ -59,6 +60,7 @@ def in_web_server(site, source, **settings):
     return done.stdout + done.stderr
 
 
+@on_redis_first("shop")
 def test_producer_can_send_only_the_granted_remote_control_commands(shop, redis_url, request):
     shop.set(producer_commands=json.dumps(["inspect", "revoke"]))
     is_rabbitmq = "rabbitmq_log" in request.fixturenames

@@ -72,6 +72,7 @@ def test_tasks_are_counted_and_listed_without_a_delivery(site, listed):
         assert listed("task", "waiting-0")["state"] == "reserved"
 
 
+@pytest.mark.slow
 def test_unknown_id_is_reported_and_not_recorded_as_a_task(listed):
     assert [listed("task", id, only_id=id)["state"] for id in ("waiting-3", "WAITING-3", "revoked")] == ["queued", "unknown", "revoked"]
 
@@ -91,6 +92,7 @@ def test_lookup_of_a_reused_id_finds_the_scheduled_task(site, listed):
     assert listed("revoke", "succeeded", "--dry-run", only_id="succeeded")["was"] == "scheduled"
 
 
+@pytest.mark.slow
 def test_second_revoke_of_a_mistyped_id_finds_no_task(site, listed):
     site.run("python", "-c", "from celery_platform.worker import app; app.backend.mark_as_revoked('typo')")
 

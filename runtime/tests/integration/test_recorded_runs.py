@@ -13,6 +13,7 @@ from celery_platform._core import run_records
 from celery_platform._core.run_records import Tallies, percentile
 from support.shop import shop
 from support.sites import cli, wait_for
+from support.targets import on_redis_first
 
 __all__ = ["shop"]
 
@@ -80,6 +81,7 @@ def findings(shop):
     return [(one.name, one.level, one.text) for outcome in watch.check("one", ()).values() for one in outcome.findings]
 
 
+@on_redis_first("shop")
 @pytest.mark.promise("A release breaks a frequent task")
 def test_broken_release_is_recorded_and_reported(shop, start):
     with start("old"):
@@ -111,6 +113,7 @@ def test_broken_release_is_recorded_and_reported(shop, start):
     assert b"s3cret" not in b"".join(path.read_bytes() for path in (shop.folder / "runs").iterdir())
 
 
+@pytest.mark.slow
 @on_redis
 def test_comparison_waits_for_further_runs_after_a_first_error(shop, start):
     with start("old"):
@@ -125,6 +128,7 @@ def test_comparison_waits_for_further_runs_after_a_first_error(shop, start):
         assert '"errors": 5' in tested.result().stdout
 
 
+@pytest.mark.slow
 @on_redis
 def test_task_with_few_errors_causes_a_warning_and_is_listed_if_another_task_is_broken(shop, start):
     with start("old"):
@@ -139,6 +143,7 @@ def test_task_with_few_errors_causes_a_warning_and_is_listed_if_another_task_is_
     assert [found["task"] for found in json.loads(answer)["celery-platform"]["broken"]] == ["invite", "reset_password"]
 
 
+@pytest.mark.slow
 @on_redis
 def test_second_broken_release_is_reported_after_a_rollback(shop, start):
     for release, fault, count in (("good", "", 30), ("broken", "raises", 40), ("good", "", 0)):
@@ -207,6 +212,7 @@ def test_soft_limit_error_is_located_in_the_task_code(shop, start):
     assert recorded(shop).error == "SoftTimeLimitExceeded at site/shop.py:17"
 
 
+@pytest.mark.slow
 @on_redis
 def test_terminated_gevent_run_is_counted(shop, start):
     with start("new", "blocks", "--pool=gevent"):
@@ -239,6 +245,7 @@ def test_busy_worker_fails_if_its_processes_die(shop, start):
     assert json.loads(shown.splitlines()[-1])["celery-platform"]["silent"] == [NODE]
 
 
+@pytest.mark.slow
 @on_redis
 def test_busy_worker_passes_the_round_trip_although_run_records_are_unwritable(shop, start):
     (shop.folder / "runs").touch()

@@ -19,7 +19,7 @@ from celery_platform._results import conditional, storing
 from support.brokers import lasting_redis
 from support.shop import use_broker
 from support.sites import Site, cli, free_port, wait_for
-from support.targets import only_in_test_all
+from support.targets import on_redis_first, only_in_test_all
 
 APPLICATION = """
 from celery import Celery
@@ -169,7 +169,7 @@ def test_waiting_outcomes_neither_occupy_the_pool_nor_wait_for_a_pause(site: Sit
     assert (site.folder / "runs").read_text().split() == names
 
 
-@pytest.mark.parametrize("port", ["redis", "rabbitmq"], indirect=True)
+@on_redis_first("port")
 def test_overdue_outcome_becomes_a_replayable_dead_letter(site: Site, port: int, tmp_path: Path) -> None:
     site.write(APPLICATION + "from celery_platform._results import storing; storing.MAX_WAIT = 2")
     app = site.producer()
@@ -205,7 +205,7 @@ def errback(request, error, traceback):
 """
 
 
-@pytest.mark.parametrize("port", ["redis", "rabbitmq"], indirect=True)
+@on_redis_first("port")
 def test_busy_worker_requeues_a_waiting_outcome_for_another_worker(site: Site, port: int, tmp_path: Path) -> None:
     (site.folder / "reports.py").write_text(REPORTS)
     app = site.producer()
@@ -220,6 +220,7 @@ def test_busy_worker_requeues_a_waiting_outcome_for_another_worker(site: Site, p
         busy.send_signal(signal.SIGQUIT)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("port", ["redis"], indirect=True)
 def test_outcome_of_an_unregistered_task_is_left_for_another_worker(site: Site, port: int, tmp_path: Path) -> None:
     (site.folder / "reports.py").write_text(REPORTS)

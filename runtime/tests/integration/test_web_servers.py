@@ -31,7 +31,7 @@ SERVERS = {
     # One thread for each request, as Django has under ASGI.
     "thread-per-request": "python serve.py {port}",
 }
-IN_CI = {("gevent", "redis"), ("uwsgi", "rabbitmq"), ("asyncio", "redis")}
+IN_CI = {("gevent", "redis"), ("uwsgi", "rabbitmq")}
 CASES = [(server, broker) for server in SERVERS for broker in ("redis", "rabbitmq")]
 SERVE = "import sys, shop, werkzeug; werkzeug.run_simple('127.0.0.1', int(sys.argv[1]), shop.wsgi, threaded=True)"
 REQUESTS = 90

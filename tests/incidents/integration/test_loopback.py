@@ -16,6 +16,7 @@ from support.incidents.model import Deployment, Incident
 from support.released_site import run
 from support.sentinels import Servers
 from support.sites import Site
+from support.targets import slow_cases
 
 ADMINISTRATOR_PASSWORD = "password-of-the-administrator"
 
@@ -78,7 +79,7 @@ INCIDENTS = [
 ]
 
 
-@pytest.mark.parametrize("incident", INCIDENTS, ids=str)
+@pytest.mark.parametrize("incident", [INCIDENTS[0], *slow_cases(*INCIDENTS[1:])], ids=str)
 def test_runbook_resolves_incident(incident: Incident, tmp_path: Path, record_property: Callable[[str, object], None]) -> None:
     with ExitStack() as stack:
         incident.run(Loopback(tmp_path, stack), record_property)

@@ -28,8 +28,8 @@ from support.targets import require, slow_cases
 SEED = int(os.environ.get("TEST_SEED", "1"))
 CASES_PER_ROUND, SAMPLE, MANY = 100, 100, 200
 #: The pairs of a broker and a result backend that CI runs, and all pairs.
-SAMPLED = [("redis", "redis"), ("redis", "mariadb"), ("rabbitmq", "postgresql")]
-PAIRS = [*SAMPLED, ("rabbitmq", "redis"), ("rabbitmq", "mariadb"), ("redis", "postgresql")]
+SAMPLED = [("redis", "mariadb")]
+PAIRS = [("redis", "redis"), *SAMPLED, ("rabbitmq", "postgresql"), ("rabbitmq", "redis"), ("rabbitmq", "mariadb"), ("redis", "postgresql")]
 CONDITIONS = {
     "outage": ["short", "long"],
     "takeover": ["during the outage", "after the outage"],

@@ -7,6 +7,7 @@ import sysconfig
 import tomllib
 from pathlib import Path
 
+import pytest
 from packaging.requirements import Requirement
 
 from support import REPOSITORY
@@ -33,6 +34,7 @@ app.control.revoke("cancelled")
 """
 
 
+@pytest.mark.slow
 def test_settings_and_waits_work_on_the_oldest_celery(tmp_path):
     dependencies = tomllib.loads((REPOSITORY / "runtime/pyproject.toml").read_text())["project"]["dependencies"]
     libraries = [text for text in dependencies if Requirement(text).name in ("celery", "kombu", "redis")]
