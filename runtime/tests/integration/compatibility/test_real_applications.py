@@ -14,7 +14,7 @@ from contextlib import contextmanager, suppress
 
 import pytest
 import redis
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import installation, search
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import installer, search
 
 from support import permissions
 from support.postgres import postgres
@@ -34,7 +34,7 @@ class Application:
 
     def __init__(self, site, requirements, queue, broker_variable):
         self.site, self.broker_variable = site, broker_variable
-        self.installed = installation.install(requirements, site.folder)
+        self.installed = installer.install(requirements, site.folder)
         assert not self.installed.failure
         found = search.search(self.installed.files, site.folder)
         site.set(application=str(found.candidates[0]), queues=json.dumps([queue]), default_queue=queue, key_prefix="shop:")
