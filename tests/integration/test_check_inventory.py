@@ -166,7 +166,8 @@ def test_unencrypted_vault_in_git_stops_the_run(inventory: Path) -> None:
     output = preflight(inventory)[1]
     assert message(output)[1:] == [
         "inventories/shop/group_vars/all/vault.yml",
-        "This file has unencrypted secrets and is in Git. Run: celery-stack vault encrypt inventories/shop/group_vars/all/vault.yml",
+        "This file has unencrypted secrets and is in Git. "
+        "Run: celery-stack -i inventories/shop vault encrypt inventories/shop/group_vars/all/vault.yml",
     ]
 
     encrypt = [BIN / "ansible-vault", "encrypt", "--vault-password-file", inventory.parent / "password", vault]
