@@ -69,7 +69,7 @@ def test_address_is_withheld_for_any_kind_of_service(tmp_path, line):
 
     assert (taken, name in remark) == ({}, True)
     placeholder = importing.stand_ins({name: value})[name]
-    assert "placeholder.invalid" in placeholder or placeholder == "192.0.0.8"
+    assert "placeholder.invalid" in placeholder or placeholder == "233.252.0.1"
     assert "hunter2" not in placeholder
     assert imported(tmp_path, line, with_servers=True) == ({name: value}, [])
 

@@ -11,8 +11,9 @@ from .env_file import KNOWN_SETTING, NUMBER, ORDINARY_VALUE, SECRET_NAME
 
 #: A lab uses this name in place of a real server's. It never resolves (RFC 6761).
 PLACEHOLDER = "placeholder.invalid"
-#: The placeholder for a value that an application may parse as an IP address. It is the dummy address of RFC 7600, which is never routed.
-IP_PLACEHOLDER = "192.0.0.8"
+#: The placeholder for a value that an application may parse as an IP address. It is a multicast address for examples (RFC 6676), so a
+#: TCP connection to it fails at once.
+IP_PLACEHOLDER = "233.252.0.1"
 PLACEHOLDERS = (PLACEHOLDER, IP_PLACEHOLDER)
 #: The URLs and the host variables of well-known databases, caches and brokers. A lab's guard does not depend on these lists.
 SERVER_URL = re.compile(
