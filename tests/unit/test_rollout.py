@@ -202,6 +202,15 @@ def test_first_host_of_each_queue_switches_before_its_other_hosts():
     assert len(batches[2]) == 6
 
 
+def test_first_host_of_each_application_switches_before_its_other_hosts():
+    checks = {queue: {"application": "billing", "queues": [queue], "runs_workers": True} for queue in ("pay", "pdf", "post")}
+    billing = {host: {"__celery_app_checked": check} for host, check in checks.items()}
+
+    batches = batches_of(fleet_of({"web": 13}) | billing)
+
+    assert max(len(billing.keys() & batch) for batch in batches) == 1
+
+
 def test_redundant_beats_switch_one_at_a_time():
     beats = {name: {"__celery_app_checked": {"current": OLD}} for name in ("beat1", "beat2")}
 

@@ -11,8 +11,8 @@ Hostvars = Mapping[str, Mapping[str, Any]]
 #: The results of the check that make a host a better canary, most important first. A host whose test has not passed precedes the others,
 #: so that a repeated deploy stops there again.
 _SWITCHES_EARLIER = ("runs_workers", "current", "untested", "new_revision")
-#: Counts as a queue of each beat host, so that an application's redundant beats do not switch together. No real queue has this name.
-_BEAT = ""
+#: These count as queues, so that the limits also apply to all of an application's workers, and to its beats. Neither is a valid name.
+_ALL_WORKERS, _BEAT = "<workers>", "<beat>"
 _SWITCHING = "celery_worker:celery_beat"
 
 
@@ -72,7 +72,7 @@ def _batches(groups: Mapping[str, Sequence[str]], hostvars: Hostvars) -> Iterato
 
 def _served_queues(check: Mapping[str, Any], has_beat: bool) -> set[tuple[str, str]]:
     """Return the application and the name of each queue that a host serves. The workers of a new or drained host serve none."""
-    names = list(check.get("queues", ())) if check.get("runs_workers") else []
+    names = [_ALL_WORKERS, *check.get("queues", ())] if check.get("runs_workers") else []
     if has_beat:
         names.append(_BEAT)
     return {(check.get("application", ""), name) for name in names}
