@@ -14,6 +14,9 @@ from support.rabbit import AMQPS
 
 testinfra_hosts = ["ansible://ops1"]
 
+#: The role passes this file to `rabbitmq_restart`. Without it, the module would record another fingerprint for epmd than a deploy does.
+EPMD_SANDBOX = "/etc/systemd/system/epmd.service.d/celery-platform.conf"
+
 
 def test_demo_runs_tasks_in_every_queue(node):
     shown, code = node.type_make("demo")
@@ -44,7 +47,7 @@ def test_rabbitmq_is_not_restarted_without_the_space_to_start(node):
     log = "/var/lib/rabbitmq/mnesia/test.wal"
     node.host.check_output(f"truncate --size=15T {log}")
     try:
-        arguments = f"service=rabbitmq-server.service node=rabbit@ops1 files={log}"
+        arguments = f"service=rabbitmq-server.service node=rabbit@ops1 files={log} port_mapper_files={EPMD_SANDBOX}"
         result = node.host.ansible("celery_platform.stack.rabbitmq_restart", arguments, check=False, become=True)
     finally:
         node.host.check_output(f"rm {log}")
