@@ -3,7 +3,7 @@
 import pytest
 
 #: The tests of test_console.py that check behaviour which is particular to RabbitMQ, and are quick enough for CI.
-CONSOLE_IN_CI = ("test_failed_task_is_replayed", "test_mistyped_id", "test_backlog_is_counted")
+CONSOLE_IN_CI = ("test_failed_task_is_replayed", "test_mistyped_id")
 
 
 def pytest_itemcollected(item):

@@ -3,12 +3,15 @@
 import json
 import subprocess
 
+import pytest
+
 from support.cluster import Cluster
 from support.renewals import FOLDER, lasts, processes, shorten, tls_ports
 
 testinfra_hosts = ["ansible://data1"]
 
 
+@pytest.mark.slow
 def test_maintain_renews_certificates_and_backs_up_without_deploying_settings(node, tmp_path):
     # This host runs every service that presents a certificate.
     due = Cluster.host(node.inventory, "ops1")

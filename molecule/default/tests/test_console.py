@@ -154,6 +154,7 @@ def test_stopped_worker_changes_the_overview(browser: Browser, node: Node) -> No
     wait_for("the worker", lambda: not browser.find(".missing"), seconds=60)
 
 
+@pytest.mark.slow
 def test_backlog_is_counted_by_name_and_can_be_set_aside_on_redis(browser: Browser, node: Node) -> None:
     name = f"flood.{RUN}"
     node.celery_python(f"for number in range(29): app.send_task({name!r}, queue='batch', countdown=86_400)")
