@@ -203,12 +203,12 @@ def test_first_host_of_each_queue_switches_before_its_other_hosts():
 
 
 def test_first_host_of_each_application_switches_before_its_other_hosts():
-    checks = {queue: {"application": "billing", "queues": [queue], "runs_workers": True} for queue in ("pay", "pdf", "post")}
-    billing = {host: {"__celery_app_checked": check} for host, check in checks.items()}
+    check = {"application": "billing", "runs_workers": True, "current": OLD}
+    billing = {f"billing-{queue}": {"__celery_app_checked": check | {"queues": [queue]}} for queue in ("mail", "pay", "pdf")}
 
-    batches = batches_of(fleet_of({"web": 13}) | billing)
+    batches = batches_of(fleet_of({"api": 1, "web": 12}) | billing)
 
-    assert max(len(billing.keys() & batch) for batch in batches) == 1
+    assert batches[:2] == [["api-00"], ["billing-mail", "web-00"]]
 
 
 def test_redundant_beats_switch_one_at_a_time():
