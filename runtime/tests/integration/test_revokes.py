@@ -158,6 +158,19 @@ def test_revoke_from_a_clock_that_is_far_ahead_does_not_misdate_or_hide_later_re
 
 
 @pytest.mark.parametrize("shop", ["redis"], indirect=True)
+@pytest.mark.parametrize(("sender_lead", "reader_lead"), [(600, 0), (600, 600), (0, -600)])
+def test_each_revoke_is_read_at_the_next_poll_although_clocks_differ(shop, monkeypatch, sender_lead, reader_lead):
+    store = store_of(shop)
+    clock = time.time
+    for revoke, lead in [('"first"', sender_lead), ('"second"', 0), ('"third"', sender_lead)]:
+        monkeypatch.setattr(time, "time", lambda lead=lead: clock() + lead)
+        store.add({revoke: None})
+
+        monkeypatch.setattr(time, "time", lambda: clock() + reader_lead)
+        assert list(store.read_new()) == [revoke]
+
+
+@pytest.mark.parametrize("shop", ["redis"], indirect=True)
 def test_uuid_that_was_revoked_before_it_was_sent_does_not_run_on_a_new_worker(shop):
     task_id = uuid.uuid4()
     run(shop, f"app.control.revoke('{task_id}')")
