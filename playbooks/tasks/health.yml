@@ -13,4 +13,7 @@
   rescue:
     - name: Show that the health is unknown
       celery_platform.stack._outcome:
-        health: {summary: "Unknown, because the check has failed.", problems: ["{{ ansible_failed_result.msg | default('') }}"]}
+        health:
+          summary: Unknown, because the check has failed.
+          problems: ["{{ ansible_failed_result.msg | default('') }}"]
+          nonblocking_problems: []

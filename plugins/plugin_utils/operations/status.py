@@ -82,7 +82,7 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
     # Recognise RabbitMQ by the missing number of scheduled tasks, which only this broker does not report.
     if not fleet.members("monitoring") and any(queue.get("scheduled", 0) is None for queue in queues):
         notes.append("Late queues are not detected: RabbitMQ does not report how long tasks have waited. A monitoring host estimates it.")
-    health = {"summary": status["summary"], "problems": status["problems"]}
+    health = {key: status[key] for key in ("summary", "problems", "nonblocking_problems")}
     return replace(_report(status, options, notes, fleet.coloured), extra={"duties": duties, "health": health})
 
 

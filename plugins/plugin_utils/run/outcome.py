@@ -61,7 +61,7 @@ class Outcome:
     missed: list[str]
     #: The hosts that switch together, in their order.
     batches: list[list[str]]
-    #: The `summary` and the `problems` of `status`; None if the run has not asked for them.
+    #: The `summary`, `problems` and `nonblocking_problems` of `status`; None if the run has not asked for them.
     health: dict[str, Any] | None
 
     def gaps(self) -> list[str]:
