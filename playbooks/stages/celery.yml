@@ -77,8 +77,7 @@
   strategy: linear
   become: true
   gather_facts: false
-  serial: "{{ hostvars[groups['celery_platform'] | first].celery_app_deploy_serial
-    | default(groups | celery_platform.stack._batch_sizes(hostvars | default({}))) if 'celery_platform' in groups else 1 }}"
+  serial: "{{ groups | celery_platform.stack._batch_sizes(hostvars | default({})) }}"
   any_errors_fatal: true
   max_fail_percentage: 0
   tasks:

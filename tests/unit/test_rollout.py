@@ -217,6 +217,36 @@ def test_redundant_beats_switch_one_at_a_time():
     assert batches_of(fleet_of({"mail": 6}) | beats, beats)[6:] == [["beat1"], ["beat2"]]
 
 
+def test_hosts_of_a_companion_switch_one_at_a_time():
+    hostvars = fleet_of({"mail": 9})
+    for host in ("mail-07", "mail-08"):
+        hostvars[host]["__celery_app_checked"]["companions"] = ["web"]
+
+    assert batches_of(hostvars)[-2:] == [["mail-07"], ["mail-08"]]
+
+
+@pytest.mark.parametrize(
+    ("mail", "pay", "expected"),
+    [
+        (1, 1, [1]),
+        ("50%", "50%", ["50%"]),
+        ([1, "100%"], [1, "100%"], [1, "100%"]),
+        ([], None, [1, 2, 2, 2, 1]),
+        (None, 1, [1]),
+        ("100%", None, [1]),
+        (2, 4, [1]),
+    ],
+)
+def test_fixed_batch_sizes_apply_only_if_all_switching_hosts_have_them(mail, pay, expected):
+    hostvars = fleet_of({"mail": 4, "pay": 4})
+    for host, variables in hostvars.items():
+        serial = mail if host.startswith("mail") else pay
+        if serial is not None:
+            variables["celery_app_deploy_serial"] = serial
+
+    assert batch_sizes({"celery_worker": list(hostvars)}, hostvars | {"a-broker": {}}) == expected
+
+
 def test_hosts_of_another_application_do_not_enlarge_the_batches_of_a_rollback():
     skipped = {f"blog{number}": {"__celery_app_checked": {"skipped": True}} for number in range(8)}
 

@@ -113,6 +113,7 @@ def _check(module: AnsibleModule, systemd: Systemd) -> Result:
         "runs_workers": check.runs_workers(),
         "application": revisions.application,
         "queues": params.get("queues", []),
+        "companions": params.get("companions", []),
         "untested": check.is_untested(),
         "changed": bool(stale or systemd.removed),
         "removed": stale,

@@ -11,8 +11,9 @@ Hostvars = Mapping[str, Mapping[str, Any]]
 #: The results of the check that make a host a better canary, most important first. A host whose test has not passed precedes the others,
 #: so that a repeated deploy stops there again.
 _SWITCHES_EARLIER = ("runs_workers", "current", "untested", "new_revision")
-#: These count as queues, so that the limits also apply to all of an application's workers, and to its beats. Neither is a valid name.
-_ALL_WORKERS, _BEAT = "<workers>", "<beat>"
+#: These count as queues, so that the limits also apply to all of an application's workers, to its beats and to each of its companions.
+#: None is a valid name of a queue.
+_ALL_WORKERS, _BEAT, _COMPANION = "<workers>", "<beat>", "<companion {}>"
 _SWITCHING = "celery_worker:celery_beat"
 
 
@@ -38,9 +39,23 @@ def switch_order(groups: Mapping[str, Sequence[str]], hostvars: Hostvars | None)
     return [host for batch in _batches(groups, hostvars) for host in batch] or ["!all"]
 
 
-def batch_sizes(groups: Mapping[str, Sequence[str]], hostvars: Hostvars) -> list[int]:
-    """Return the default batches of `switch_order`, as the `serial` of a play."""
-    return [len(batch) for batch in _batches(groups, hostvars)] or [1]
+def batch_sizes(groups: Mapping[str, Sequence[str]], hostvars: Hostvars) -> list[Any]:
+    """Return the `serial` of a play for `switch_order`: the hosts' `celery_app_deploy_serial`, or else the sizes of the default batches.
+
+    If the hosts differ in that setting, they switch one at a time.
+    """
+    settings = [hostvars[host].get("celery_app_deploy_serial") for host in _checks(groups, hostvars)]
+    if not any(settings):
+        return [len(batch) for batch in _batches(groups, hostvars)] or [1]
+    first: Any = settings[0]
+    if any(setting != first for setting in settings):
+        return [1]
+    return list(first) if isinstance(first, list) else [first]
+
+
+def _checks(groups: Mapping[str, Sequence[str]], hostvars: Hostvars) -> dict[str, Mapping[str, Any]]:
+    found = {host: hostvars[host].get("__celery_app_checked") for host in hosts_of(groups, _SWITCHING) if host in hostvars}
+    return {host: check for host, check in found.items() if check is not None}
 
 
 def _batches(groups: Mapping[str, Sequence[str]], hostvars: Hostvars) -> Iterator[list[str]]:
@@ -48,8 +63,7 @@ def _batches(groups: Mapping[str, Sequence[str]], hostvars: Hostvars) -> Iterato
 
     A queue's second host waits for its first, because a release may fail only for one application or queue.
     """
-    found = {host: hostvars[host].get("__celery_app_checked") for host in hosts_of(groups, _SWITCHING) if host in hostvars}
-    checks = {host: check for host, check in found.items() if check is not None}
+    checks = _checks(groups, hostvars)
     beats = set(groups.get("celery_beat", ()))
     queues = {host: _served_queues(check, host in beats) for host, check in checks.items()}
     consumers = Counter(queue for served in queues.values() for queue in served)
@@ -73,6 +87,7 @@ def _batches(groups: Mapping[str, Sequence[str]], hostvars: Hostvars) -> Iterato
 def _served_queues(check: Mapping[str, Any], has_beat: bool) -> set[tuple[str, str]]:
     """Return the application and the name of each queue that a host serves. The workers of a new or drained host serve none."""
     names = [_ALL_WORKERS, *check.get("queues", ())] if check.get("runs_workers") else []
+    names += [_COMPANION.format(name) for name in check.get("companions", ())]
     if has_beat:
         names.append(_BEAT)
     return {(check.get("application", ""), name) for name in names}

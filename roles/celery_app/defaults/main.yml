@@ -138,9 +138,9 @@ celery_app_deploy_commands: []
 # Commands that undo the active release's database changes, such as `python manage.py migrate orders 0007`. `celery-stack rollback` runs
 # them on one host, with the active release, before it switches releases.
 celery_app_rollback_commands: []
-# Number of hosts that switch to a new revision at a time, as a number, a percentage (`50%`) or a list of batch sizes. By default, one host
-# switches first, and then a quarter of the hosts at a time, but at most a quarter of each queue's hosts.
-celery_app_deploy_serial: [1, 25%]
+# Number of hosts that switch to a new revision at a time, as a number, a percentage (`50%`) or a list of batch sizes. If it is empty, one
+# host switches first, and then a quarter of the hosts at a time, but at most a quarter of each queue's hosts.
+celery_app_deploy_serial: []
 # Seconds for which a deploy watches each host's tasks after a switch to a new release. With `0`, it compares only the first runs, which
 # catches frequent tasks.
 celery_app_deploy_watch: 0

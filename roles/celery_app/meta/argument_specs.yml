@@ -276,10 +276,10 @@ argument_specs:
         default: []
       celery_app_deploy_serial:
         description: >-
-          Number of hosts that switch to a new revision at a time, as a number, a percentage (C(50%)) or a list of batch sizes. By default,
-          one host switches first, and then a quarter of the hosts at a time, but at most a quarter of each queue's hosts.
+          Number of hosts that switch to a new revision at a time, as a number, a percentage (C(50%)) or a list of batch sizes. If it is
+          empty, one host switches first, and then a quarter of the hosts at a time, but at most a quarter of each queue's hosts.
         type: raw
-        default: [1, 25%]
+        default: []
       celery_app_deploy_broken_tasks:
         description: >-
           What a deploy does if its release breaks a task. C(rollback) rolls back all hosts that the run has switched, and fails. C(fail)
