@@ -167,6 +167,13 @@ def test_redis_restart_is_planned_with_its_reason_and_impact(calls, broker, impa
     assert lines(*calls, broker=broker) == [f"restart redis-server.service (tcp-backlog), {impact}"]
 
 
+@pytest.mark.parametrize(("handed_over", "impact"), [(True, "failover"), (False, "outage")])
+def test_summary_reports_a_failover_only_if_it_has_happened(handed_over, impact):
+    call = effects.Call(REDIS | {"sentinels": ["a"]}, {"changed": True, "handed_over": handed_over}, is_dry=False)
+
+    assert [effect.impact for effect in effects.of_module("redis_restart", call)] == [impact]
+
+
 @pytest.mark.parametrize(
     ("calls", "expected"),
     [

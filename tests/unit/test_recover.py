@@ -28,14 +28,15 @@ def source(tmp_path):
     return folder, repository.full_commit(folder, "HEAD~")[:12]
 
 
-def plan(source, commit, listings, queues=None, check=False, runs=(), last=0, lacks=(), **options):
+def plan(source, commit, listings, queues=None, check=False, runs=(), last=0, lacks=(), others=(), **options):
+    hosts = [host for host in listings if not any(host in other["hosts"] for other in others)]
     manifest = {"time": TAKEN, "saved": {}, "applications": {"shop": {"commit": commit, "release": "a"}}}
     manifest |= {"omitted": lacks, "is_incomplete": bool(lacks)}
     return recover.plan(
         {"file": None, "from_source": False, "accept_removed_queues": False} | options,
         file="backup-2027-01-01T000000Z.age",
         decrypted={"manifest": manifest, "queues": queues or {}, "has_all_queues": True},
-        applications=[{"name": "shop", "hosts": [*listings, "web"], "queues": ["default", "mail:eu"]}],
+        applications=[{"name": "shop", "hosts": [*hosts, "web"], "queues": ["default", "mail:eu"]}, *others],
         workers=list(listings),
         listings=listings,
         sources=dict.fromkeys(listings, str(source)),
@@ -149,6 +150,14 @@ def test_backups_commit_is_refused_if_a_surviving_history_has_a_newer_release(so
     with pytest.raises(RefusedError, match=f"tried the release b.*commit {source[1]}") if is_refused else nullcontext():
         assert plan(*source, {"a": NEW}, runs=runs)["built"] == ["shop"]
     assert plan(*source, {"a": NEW}, runs=runs, from_source=True)["built"] == ["shop"]
+
+
+def test_newer_release_that_a_surviving_application_runs_does_not_prevent_the_recovery_of_another(source):
+    listings = {"a": NEW, "blog1": {"applications": {"blog": {"current": "b"}}}}
+
+    planned = plan(*source, listings, runs=[run(AFTER, "a, b")], others=[{"name": "blog", "hosts": ["blog1"], "queues": []}])
+
+    assert planned["versions"]["shop"]["version"][:12] == source[1]
 
 
 def test_run_for_one_application_does_not_hide_the_new_release_of_another():

@@ -21,6 +21,14 @@ MESSAGE = {
 }
 
 
+@pytest.mark.parametrize(("applications", "is_selected"), [(["shop"], True), (["library", "shop"], False)])
+def test_restore_of_one_application_selects_other_prefixes_only_if_it_is_the_sole_application(applications, is_selected):
+    selection = merge.Selection(application="shop", applications=applications)
+
+    assert selection.includes(b"shop:cart:7")
+    assert [selection.includes(key) for key in (b"session", b"library:cart:7")] == [is_selected] * 2
+
+
 @pytest.mark.parametrize(
     ("key", "kind"),
     [

@@ -317,6 +317,15 @@ def test_attribute_that_could_make_the_outcome_unsendable_becomes_none(backend, 
     assert vars(Outcome.received(backend, seen.sent[0][1][0]).value) == {"order": 7, "connection": None, "chain": None, "kwargs": None}
 
 
+def test_waiting_outcome_keeps_task_arguments_of_any_size(backend, seen):
+    large = "x" * (postponed.MAX_ATTRIBUTE_SIZE + 1)
+
+    Outcome.of("FAILURE", "task", KeyError(), run(args=[large], kwargs={"document": large}, custom=large)).postpone(backend)
+
+    request = Outcome.received(backend, seen.sent[0][1][0]).request
+    assert (request.args, request.kwargs, request.custom) == ([large], {"document": large}, None)
+
+
 @pytest.mark.parametrize(
     ("reported", "mark", "expected"), [("SUCCESS", "mark_as_failure", "FAILURE"), ("FAILURE", "mark_as_retry", "RETRY")]
 )

@@ -1,0 +1,40 @@
+"""How a worker reads revokes and the receipts of pauses from Redis. The integration tests cover a real server."""
+
+import time
+from types import SimpleNamespace
+
+import pytest
+
+from celery_platform._brokers.pauses.model import Pause
+from celery_platform._brokers.pauses.redis_store import RedisPauses
+from celery_platform._control.revoke_stores import RedisRevokes
+from celery_platform._core.revoke_rules import MICROSECONDS
+from celery_platform.settings import Settings
+
+NOW = 1_800_000_000
+SETTINGS = Settings(application="shop:app", broker_url="redis://unused.invalid", key_prefix="shop:")
+
+
+@pytest.mark.parametrize("reader_lead", [-600, 0, 600])
+def test_revoke_is_read_after_one_that_is_dated_far_ahead_whatever_the_readers_clock(monkeypatch, reader_lead):
+    scores = {}
+
+    def zrange(_, above, up_to, **__):
+        found = [(member, score) for member, score in scores.items() if float(above.removeprefix("(")) < score <= float(up_to)]
+        return sorted(found, key=lambda pair: pair[1])
+
+    store = RedisRevokes(SETTINGS)
+    store.client = SimpleNamespace(time=lambda: (NOW, 0), zrange=zrange)
+    monkeypatch.setattr(time, "time", lambda: NOW + reader_lead)
+
+    for revoke, date in [('"far ahead"', NOW + 600), ('"punctual"', NOW)]:
+        scores[revoke.encode()] = date * MICROSECONDS
+        assert store.read_new() == {revoke: date}
+
+
+@pytest.mark.parametrize(("until", "applies"), [(None, False), (NOW - 1, False), (NOW, True), (NOW + 1, True)])
+def test_receipt_applies_only_to_pauses_that_began_by_its_time(until, applies):
+    store = RedisPauses(SETTINGS)
+    store.client = SimpleNamespace(get=lambda _: until and str(until).encode())
+
+    assert store.has_receipt("default", Pause(NOW, "operator", "")) is applies
