@@ -39,6 +39,7 @@ from typing import Any
 from ..module_utils.backups import data_identity
 from ..module_utils.host import audit_log
 from ..module_utils.host.checks_layout import SETTINGS
+from ..module_utils.host.deployment_record import MARKER, locked
 from ..module_utils.host.systemd_units import DRAINED, replace_file
 from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.rabbitmq.cli import Rabbit, RabbitError, registered_names
@@ -51,6 +52,16 @@ def deployed_brokers() -> dict[str, Any]:
         expected = json.loads(Path(SETTINGS).read_text())["expected"]
         return {"redis": expected["servers"].get("redis"), "rabbitmq": expected.get("rabbitmq_node")}
     return {}
+
+
+def write_record(marker: str, record: dict[str, Any]) -> None:
+    """Store the host's record beside the deployment's marker.
+
+    Raises:
+        OSError: if it cannot be written.
+    """
+    with locked(marker):
+        replace_file(marker + data_identity.RECORD_SUFFIX, json.dumps(record, indent=1, sort_keys=True) + "\n")
 
 
 def main() -> None:
@@ -69,7 +80,7 @@ def main() -> None:
     params, live = module.params, {}
     if params["as_deployed"]:
         params = params | deployed_brokers()
-    path = f"{params['directory']}.deployment{data_identity.RECORD_SUFFIX}" if params["directory"] else data_identity.RECORD
+    marker = f"{params['directory']}.deployment" if params["directory"] else MARKER
     assign, places = {} if module.check_mode else params["assign"], params["places"]
     with suppress(OSError, RedisError):
         if params["redis"]:
@@ -81,10 +92,11 @@ def main() -> None:
             rabbit = Rabbit(module, params["rabbitmq"])
             live["rabbitmq"] = data_identity.in_rabbitmq(rabbit, assign.get("rabbitmq", ""), places.get("rabbitmq", ()))
     if params["record"] and not module.check_mode:
-        replace_file(path, json.dumps(params["record"], indent=1, sort_keys=True) + "\n")
+        write_record(marker, params["record"])
     runs = audit_log.Store(params["directory"] or audit_log.DIRECTORY).history_with_purges() if params["history"] else []
     host = {"can_encrypt": bool(shutil.which("age")), "drained": Path(DRAINED).exists()}
-    module.exit_json(changed=False, live=live, record=data_identity.read_record(path), runs=runs, **host)
+    record = data_identity.read_record(marker + data_identity.RECORD_SUFFIX)
+    module.exit_json(changed=False, live=live, record=record, runs=runs, **host)
 
 
 if __name__ == "__main__":

@@ -1,10 +1,13 @@
 """The detection of lost data by a deploy, the status and a host's own checks."""
 
 import json
+from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import pytest
+from ansible_collections.celery_platform.stack.plugins.module_utils.backups.data_identity import RECORD_SUFFIX, read_record
 from ansible_collections.celery_platform.stack.plugins.module_utils.health import lost_data as host_check
+from ansible_collections.celery_platform.stack.plugins.modules._data_identity import write_record
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import data_identity, lost_data, status
 
 DEPLOYMENT = {"id": "abc"}
@@ -187,3 +190,12 @@ def test_former_id_is_dropped_when_no_database_has_it():
     first = after({"0": "old"}, WITH_PLACES, accept=True)
 
     assert "former" not in after({}, first["a"]["record"], accept=True)["a"]["record"]["brokers"]["redis"]
+
+
+def test_aliases_of_a_machine_can_write_its_record_together(tmp_path):
+    marker = str(tmp_path / "deployment")
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(lambda number: write_record(marker, RECORD | {"time": number}), range(40)))
+
+    assert read_record(marker + RECORD_SUFFIX)["brokers"] == RECORD["brokers"]

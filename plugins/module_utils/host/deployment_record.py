@@ -13,7 +13,8 @@ import fcntl
 import json
 import os
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field, fields
 from pathlib import Path
 from typing import Any
@@ -96,6 +97,17 @@ def answer(marker: str) -> dict[str, Any]:
     return {"record": asdict(found) if found else {}}
 
 
+@contextmanager
+def locked(marker: str) -> Iterator[None]:
+    """Hold the lock for the files beside a marker. A machine's aliases write at the same time, and a backup takes no deploy lock."""
+    mutex = os.open(f"{marker}.lock", os.O_WRONLY | os.O_CREAT, 0o600)
+    try:
+        fcntl.flock(mutex, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(mutex)
+
+
 def write(marker: str, record: Record, replaces: Collection[str] | None) -> None:
     """Store the record if the host has no ID or one of `replaces`. None replaces anything.
 
@@ -106,13 +118,8 @@ def write(marker: str, record: Record, replaces: Collection[str] | None) -> None
     # Imported late, because systemd_units imports Ansible, and reading a record must work without Ansible.
     from .systemd_units import replace_file
 
-    # A separate lock is needed: a machine's aliases write at the same time, and a backup takes no deploy lock.
-    mutex = os.open(f"{marker}.lock", os.O_WRONLY | os.O_CREAT, 0o600)
-    try:
-        fcntl.flock(mutex, fcntl.LOCK_EX)
+    with locked(marker):
         if replaces is not None and (found := read(marker)) and found.id not in replaces:
             raise ValueError(f"another run has assigned the host to the deployment {found.id}")
         replace_file(f"{marker}.json", record.to_json(), 0o600)
         replace_file(marker, "\n".join([record.id, *record.names, ""]))
-    finally:
-        os.close(mutex)
