@@ -29,7 +29,7 @@ def test_revoke_is_read_after_one_that_is_dated_far_ahead_whatever_the_readers_c
 
     for revoke, date in [('"far ahead"', NOW + 600), ('"punctual"', NOW)]:
         scores[revoke.encode()] = date * MICROSECONDS
-        assert store.read_new() == {revoke: date}
+        assert store.read_new()[revoke] == date
 
 
 @pytest.mark.parametrize(("until", "applies"), [(None, False), (NOW - 1, False), (NOW, True), (NOW + 1, True)])

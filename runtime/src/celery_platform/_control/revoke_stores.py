@@ -132,7 +132,7 @@ class RedisRevokes:
     def __init__(self, settings: Settings) -> None:
         self._replicas = Replicas(settings.confirm_replicas, settings.confirm_timeout)
         self._key = settings.key_prefix + layout.REVOKES
-        self._last_score = self._highest_score = 0.0
+        self._last_score = 0.0
         self.client = redis_client(settings, settings.broker_url, settings.broker_password, self._replicas.timeout + TIMEOUT)
 
     def add(self, revokes: Additions) -> None:
@@ -157,37 +157,24 @@ class RedisRevokes:
 
     def read(self, wait: float = 0, keep_alive: Callable[[], object] | None = None) -> Revokes:
         """Return all revokes. Readers of Redis never have to `wait` for each other."""
-        self._last_score = self._highest_score = 0
+        self._last_score = 0
         self.client.connection_pool.disconnect(inuse_connections=False)
-        return self.read_new(include_future=True)
+        return self.read_new()
 
     def count(self) -> int:
         """Return the number of stored revokes."""
         count: Any = self.client.zcard(self._key)
         return int(count)
 
-    def read_new(self, include_future: bool = False) -> Revokes:
-        """Return the revokes that were added since the last reading.
-
-        A revoke that is dated far ahead is returned if its date is the latest so far, and when its time is reached. With
-        `include_future`, all such revokes are returned.
-        """
+    def read_new(self) -> Revokes:
+        """Return the revokes that were added since the last reading, and those that are dated far ahead."""
         # Use the server's clock, as revoke.lua does, so that no later revoke can get a score below `_last_score`.
         clock: Any = self.client.time()
         horizon = (clock[0] + MAX_LEAD) * MICROSECONDS + clock[1]
-        future_start = horizon if include_future else max(horizon, self._highest_score)
-        ordered = self._scored(self._last_score, horizon)
-        future = self._scored(future_start, "+inf")
-        if ordered:
-            self._last_score = ordered[-1][1]
-        if future:
-            self._highest_score = future[-1][1]
-        return latest((member.decode(errors="replace"), score / MICROSECONDS) for member, score in ordered + future)
-
-    def _scored(self, above: float, up_to: float | str) -> list[tuple[bytes, float]]:
         options: dict[str, Any] = {"byscore": True, "withscores": True}
-        found: Any = self.client.zrange(self._key, f"({above:.0f}", up_to, **options)
-        return list(found)
+        found: Any = self.client.zrange(self._key, f"({self._last_score:.0f}", "+inf", **options)
+        self._last_score = max((score for _, score in found if score <= horizon), default=self._last_score)
+        return latest((member.decode(errors="replace"), score / MICROSECONDS) for member, score in found)
 
 
 class RabbitRevokes:

@@ -238,7 +238,7 @@ def load_revokes(worker: Any, only_new: bool = False) -> dict[str, str]:
     """Read the revokes that were copied into the store. A broadcast of old revokes would overwrite the states of their tasks."""
     copies = worker.consumer.revokes
     if only_new and isinstance(copies.store, RedisRevokes):
-        copies.learn(copies.store.read_new(include_future=True))
+        copies.learn(copies.store.read_new())
         return {"ok": "new revokes loaded"}
     return {"ok": f"{len(copies.load(worker.consumer, READ_WAIT))} revokes loaded"}
 
