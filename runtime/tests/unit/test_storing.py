@@ -30,14 +30,15 @@ class Unreachable(Exception):
 
 
 class Backend(CacheBackend):
-    """Each use takes TIMEOUT seconds of its clock while it is down."""
+    """Each use takes `timeout` seconds of its clock while it is down."""
 
     is_down = False
+    timeout = TIMEOUT
 
     def _use(self):
         if self.is_down and self.seen.clock < self.seen.back_at:
             self.seen.attempts += 1
-            self.seen.clock += TIMEOUT
+            self.seen.clock += self.timeout
             raise Unreachable
 
     def get(self, key):
@@ -215,6 +216,18 @@ def test_failed_runs_wait_only_at_the_start_of_each_outage(backend, seen):
     assert fail()
 
 
+def test_attempt_after_a_long_pause_does_not_begin_another_outage(backend, seen):
+    backend.is_down, backend.timeout = True, 10
+    backend.mark_as_done("first", None, run())
+    seen.clock += 3 * backend.timeout
+    backend.mark_as_done("second", None, run())
+    attempts = seen.attempts
+
+    backend.mark_as_failure("task", KeyError(), request=run(errbacks=[backend.app.signature("inline", ["errback"])]))
+
+    assert (seen.attempts, seen.slept, len(seen.sent)) == (attempts, 0, 3)
+
+
 @pytest.mark.parametrize(
     ("mark", "errback"), [("mark_as_failure", None), ("mark_as_failure", "remote"), ("mark_as_retry", "inline"), ("mark_as_done", "inline")]
 )
@@ -288,6 +301,30 @@ def test_exception_has_a_text_although_its_attribute_was_not_portable(backend, s
     Outcome.of("FAILURE", "task", error, run()).postpone(backend)
 
     assert str(Outcome.received(backend, seen.sent[0][1][0]).value) == "invalid"
+
+
+class Rows(list):
+    """Like a NumPy array, this gives no truth value in a comparison."""
+
+    __hash__ = None
+
+    def __eq__(self, other):
+        raise ValueError("The truth value is ambiguous")
+
+
+class BadRows(Exception):
+    def __init__(self, text):
+        super().__init__(text)
+        self.rows = Rows()
+
+
+def test_exception_keeps_an_attribute_that_cannot_be_compared(backend, seen):
+    error = BadRows("bad rows")
+    error.rows = [3, 7]
+
+    Outcome.of("FAILURE", "task", error, run()).postpone(backend)
+
+    assert Outcome.received(backend, seen.sent[0][1][0]).value.rows == [3, 7]
 
 
 def test_exception_that_cannot_be_rebuilt_is_stored_as_celery_reads_it(backend, seen):

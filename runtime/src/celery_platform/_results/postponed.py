@@ -150,8 +150,11 @@ def _exception_from(backend: Backend, stored: Any, attributes: Mapping[str, Any]
             error = bare
     for name, value in attributes.items():
         # Keep an attribute that the constructor has set if the stored value is None or equal. It may have a richer type, such as an Enum.
-        if name not in vars(error) or value not in (None, vars(error)[name]):
-            vars(error)[name] = value
+        # The comparison can raise any error, as with NumPy's arrays.
+        with suppress(Exception):
+            if name in vars(error) and (value is None or value == vars(error)[name]):
+                continue
+        vars(error)[name] = value
     try:
         str(error)
         repr(error)

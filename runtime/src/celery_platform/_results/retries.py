@@ -32,13 +32,14 @@ if TYPE_CHECKING:
 RETRIES = {"always_retry": True, "max_retries": 20, "max_sleep_between_retries_ms": 4000}
 #: The errors of a server that accepts only reads: the SQLSTATE of PostgreSQL, and the error numbers of MySQL and MariaDB.
 READ_ONLY_SQLSTATE, READ_ONLY_NUMBERS = "25006", (1290, 1792, 1836)
-#: Seconds without a failed attempt after which the next failure begins another outage.
+#: Seconds without a failed attempt or its pause after which the next failure begins another outage.
 OUTAGE_GAP = 15
 _retries_allowed = ContextVar("result_retries_allowed", default=True)
 _is_attempt = ContextVar("is_result_attempt", default=False)
 #: By the URL of each backend whose latest attempt has failed: the time (time.monotonic) until which this process makes no other.
 _paused_until: dict[str | None, float] = {}
-#: The times (time.monotonic) of the outage's first and latest failed attempt, or 0. The processes of a pool share this memory.
+#: The times (time.monotonic) at which the outage's first failed attempt began, and its latest attempt or pause ends, or 0. The processes
+#: of a pool share this memory.
 _outage = memoryview(mmap.mmap(-1, 16)).cast("d")
 FIRST, LATEST = 0, 1
 
@@ -98,7 +99,7 @@ def attempt(backend: Backend, may_pause: bool = True) -> Iterator[None]:
             _paused_until[backend.url] = started + 4 * (time.monotonic() - started) if backend.url in _paused_until else 0
             if not _outage[FIRST] or started - _outage[LATEST] > OUTAGE_GAP:
                 _outage[FIRST] = started
-            _outage[LATEST] = time.monotonic()
+            _outage[LATEST] = max(_outage[LATEST], time.monotonic(), _paused_until[backend.url])
         raise
     finally:
         _is_attempt.reset(token)
