@@ -154,7 +154,7 @@ def test_revoke_from_a_clock_that_is_far_ahead_does_not_misdate_or_hide_later_re
     store.add({'"later"': None})
 
     assert store.read_new()['"later"'] == pytest.approx(time.time(), abs=600)
-    assert '"later"' not in store.read_new()
+    assert store.read_new() == {}
 
 
 @pytest.mark.parametrize("shop", ["redis"], indirect=True)

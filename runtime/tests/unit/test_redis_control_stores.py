@@ -15,21 +15,31 @@ NOW = 1_800_000_000
 SETTINGS = Settings(application="shop:app", broker_url="redis://unused.invalid", key_prefix="shop:")
 
 
-@pytest.mark.parametrize("reader_lead", [-600, 0, 600])
-def test_revoke_is_read_after_one_that_is_dated_far_ahead_whatever_the_readers_clock(monkeypatch, reader_lead):
-    scores = {}
-
+def store_with(scores):
     def zrange(_, above, up_to, **__):
         found = [(member, score) for member, score in scores.items() if float(above.removeprefix("(")) < score <= float(up_to)]
         return sorted(found, key=lambda pair: pair[1])
 
     store = RedisRevokes(SETTINGS)
-    store.client = SimpleNamespace(time=lambda: (NOW, 0), zrange=zrange)
+    store.client = SimpleNamespace(time=lambda: (NOW, 0), zrange=zrange, zcount=lambda *arguments: len(zrange(*arguments)))
+    return store
+
+
+@pytest.mark.parametrize("reader_lead", [-600, 0, 600])
+def test_revoke_is_read_after_one_that_is_dated_far_ahead_whatever_the_readers_clock(monkeypatch, reader_lead):
+    scores = {}
+    store = store_with(scores)
     monkeypatch.setattr(time, "time", lambda: NOW + reader_lead)
 
-    for revoke, date in [('"far ahead"', NOW + 600), ('"punctual"', NOW)]:
+    for revoke, date in [('"far ahead"', NOW + 600), ('"ahead"', NOW + 60), ('"punctual"', NOW)]:
         scores[revoke.encode()] = date * MICROSECONDS
         assert store.read_new()[revoke] == date
+
+
+def test_revoke_that_is_dated_far_ahead_is_not_read_at_each_poll():
+    store = store_with({b'"far ahead"': (NOW + 600) * MICROSECONDS})
+
+    assert [len(store.read_new()) for _ in range(2)] == [1, 0]
 
 
 @pytest.mark.parametrize(("until", "applies"), [(None, False), (NOW - 1, False), (NOW, True), (NOW + 1, True)])

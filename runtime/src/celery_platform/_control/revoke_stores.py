@@ -133,6 +133,8 @@ class RedisRevokes:
         self._replicas = Replicas(settings.confirm_replicas, settings.confirm_timeout)
         self._key = settings.key_prefix + layout.REVOKES
         self._last_score = 0.0
+        #: The number of revokes above `_last_score` that were read already, because they are dated far ahead.
+        self._read_ahead = 0
         self.client = redis_client(settings, settings.broker_url, settings.broker_password, self._replicas.timeout + TIMEOUT)
 
     def add(self, revokes: Additions) -> None:
@@ -159,7 +161,7 @@ class RedisRevokes:
         """Return all revokes. Readers of Redis never have to `wait` for each other."""
         self._last_score = 0
         self.client.connection_pool.disconnect(inuse_connections=False)
-        return self.read_new()
+        return self._read_from_last_score()
 
     def count(self) -> int:
         """Return the number of stored revokes."""
@@ -167,13 +169,19 @@ class RedisRevokes:
         return int(count)
 
     def read_new(self) -> Revokes:
-        """Return the revokes that were added since the last reading, and those that are dated far ahead."""
+        """Return the revokes that were added since the last reading. If there are any, those that are dated far ahead are repeated."""
+        if self.client.zcount(self._key, f"({self._last_score:.0f}", "+inf") == self._read_ahead:
+            return {}
+        return self._read_from_last_score()
+
+    def _read_from_last_score(self) -> Revokes:
         # Use the server's clock, as revoke.lua does, so that no later revoke can get a score below `_last_score`.
         clock: Any = self.client.time()
         horizon = (clock[0] + MAX_LEAD) * MICROSECONDS + clock[1]
         options: dict[str, Any] = {"byscore": True, "withscores": True}
         found: Any = self.client.zrange(self._key, f"({self._last_score:.0f}", "+inf", **options)
         self._last_score = max((score for _, score in found if score <= horizon), default=self._last_score)
+        self._read_ahead = sum(score > horizon for _, score in found)
         return latest((member.decode(errors="replace"), score / MICROSECONDS) for member, score in found)
 
 
