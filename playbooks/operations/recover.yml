@@ -132,10 +132,13 @@
   gather_facts: false
   any_errors_fatal: true
   tasks:
+    - *variables
+
     - name: Drain the host until the restore has ended
       celery_platform.stack.celery_drain:
         state: drained
         note: "{{ __recover.note }}"
+      throttle: "{{ __site.machine_throttle }}"
       when: [*is_real, inventory_hostname in __recover.held]
 
 - name: Start the other services
@@ -193,14 +196,15 @@
       celery_platform.stack.celery_drain:
         state: active
         only_note: "{{ __recover.note }}"
+      throttle: "{{ __site.machine_throttle }}"
       register: __recover_undrained
 
-    # A drained host could not test its release.
+    # A drained host could not test its release. Only the first name of a machine finds the note, because its aliases share the drain.
     - name: Check the new workers
       ansible.builtin.include_role:
         name: celery_platform.stack.celery_app
         tasks_from: activate.yml
-      when: __recover_undrained.note == __recover.note
+      when: __recover.note in __site.machine_names | map('extract', hostvars) | map(attribute='__recover_undrained.note', default='')
 
 - name: Create a new backup
   import_playbook: backup.yml

@@ -59,6 +59,7 @@
     install_recommends: false
     lock_timeout: "{{ site_apt_lock_timeout }}"
   environment: "{{ __site.apt_environment }}"
+  throttle: "{{ __site.machine_throttle }}"
   when:
     - inventory_hostname in [__backup_plan.redis, __backup_plan.rabbitmq]
       or (inventory_hostname in __backup_plan.applications and celery_broker == 'rabbitmq')

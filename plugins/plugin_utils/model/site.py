@@ -174,7 +174,7 @@ class Site(Section):
 
     @derived
     def machine_throttle(self) -> int:
-        """How many hosts may install packages at once; 0 for any number."""
+        """How many hosts may run a task at once that changes their whole machine; 0 for any number."""
         return 1 if len(self.machine_names) > 1 else 0
 
     @derived
