@@ -3,8 +3,10 @@
 import itertools
 import random
 from collections import Counter
+from unittest.mock import Mock
 
 import pytest
+from ansible_collections.celery_platform.stack.plugins.module_utils.releases import revision_check
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.play_hosts import batch_sizes, switch_order
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import rollout
 
@@ -217,10 +219,18 @@ def test_redundant_beats_switch_one_at_a_time():
     assert batches_of(fleet_of({"mail": 6}) | beats, beats)[6:] == [["beat1"], ["beat2"]]
 
 
+@pytest.mark.parametrize(("is_drained", "expected"), [(False, ["celery-shop-companion@web.service"]), (True, [])])
+def test_check_reports_the_companions_that_a_host_runs(monkeypatch, is_drained, expected):
+    monkeypatch.setattr(revision_check, "is_drained", lambda: is_drained)
+    revisions = Mock(running_units=lambda: ["celery-shop-worker@default.service", "celery-shop-companion@web.service"])
+
+    assert revision_check.RevisionCheck(Mock(), Mock(), revisions).running_companions() == expected
+
+
 def test_hosts_of_a_companion_switch_one_at_a_time():
     hostvars = fleet_of({"mail": 9})
     for host in ("mail-07", "mail-08"):
-        hostvars[host]["__celery_app_checked"]["companions"] = ["web"]
+        hostvars[host]["__celery_app_checked"]["companions"] = ["celery-shop-companion@web.service"]
 
     assert batches_of(hostvars)[-2:] == [["mail-07"], ["mail-08"]]
 

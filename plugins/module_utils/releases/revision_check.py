@@ -88,6 +88,12 @@ class RevisionCheck:
         """Return whether this host already runs workers, on which a switch would test the new release."""
         return not is_drained() and any("-worker@" in unit for unit in self._revisions.running_units())
 
+    def running_companions(self) -> list[str]:
+        """Return the units of the companions without a schedule that this host already runs."""
+        if is_drained():
+            return []
+        return [unit for unit in self._revisions.running_units() if "-companion@" in unit]
+
     def is_untested(self) -> bool:
         """Return whether an earlier run has switched this host, and its test has not passed."""
         return bool(self._module.params["releases"] and self._revisions.running() and self._revisions.load_history().untested)

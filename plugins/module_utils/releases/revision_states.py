@@ -113,7 +113,7 @@ def _check(module: AnsibleModule, systemd: Systemd) -> Result:
         "runs_workers": check.runs_workers(),
         "application": revisions.application,
         "queues": params.get("queues", []),
-        "companions": params.get("companions", []),
+        "companions": check.running_companions(),
         "untested": check.is_untested(),
         "changed": bool(stale or systemd.removed),
         "removed": stale,

@@ -11,9 +11,8 @@ Hostvars = Mapping[str, Mapping[str, Any]]
 #: The results of the check that make a host a better canary, most important first. A host whose test has not passed precedes the others,
 #: so that a repeated deploy stops there again.
 _SWITCHES_EARLIER = ("runs_workers", "current", "untested", "new_revision")
-#: These count as queues, so that the limits also apply to all of an application's workers, to its beats and to each of its companions.
-#: None is a valid name of a queue.
-_ALL_WORKERS, _BEAT, _COMPANION = "<workers>", "<beat>", "<companion {}>"
+#: These count as queues, so that the limits also apply to all of an application's workers, and to its beats. Neither is a valid name.
+_ALL_WORKERS, _BEAT = "<workers>", "<beat>"
 _SWITCHING = "celery_worker:celery_beat"
 
 
@@ -85,9 +84,9 @@ def _batches(groups: Mapping[str, Sequence[str]], hostvars: Hostvars) -> Iterato
 
 
 def _served_queues(check: Mapping[str, Any], has_beat: bool) -> set[tuple[str, str]]:
-    """Return the application and the name of each queue that a host serves. The workers of a new or drained host serve none."""
+    """Return the application and the name of each queue or companion that a host serves. A new or drained host serves none."""
     names = [_ALL_WORKERS, *check.get("queues", ())] if check.get("runs_workers") else []
-    names += [_COMPANION.format(name) for name in check.get("companions", ())]
+    names += check.get("companions", ())
     if has_beat:
         names.append(_BEAT)
     return {(check.get("application", ""), name) for name in names}

@@ -30,7 +30,6 @@
     deploy_commands: "{{ celery_app_deploy_commands | map('hash', 'sha256') if __celery_app_rollback is not defined else omit }}"
     keep_release: "{{ site_keep_release }}"
     queues: "{{ __celery_app.consumed_queues }}"
-    companions: "{{ __celery_app.continuous_companions }}"
     state: checked
   vars:
     __companions: "{{ __celery_app.companions | celery_platform.stack._companion_units(__celery_app.units) }}"

@@ -154,11 +154,6 @@ class Fleet(Section):
         return [one for one in self.possible_companions if not is_placed_once(one) or self._host_of(one["name"]) == self.settings.host]
 
     @derived
-    def continuous_companions(self) -> list[str]:
-        """The names of this host's companions that have no schedule."""
-        return [one["name"] for one in self.possible_companions if not one.get("schedule")]
-
-    @derived
     def unplaced_companions(self) -> list[str]:
         """The names of the scheduled companions that a host outside this run may have, or that no host has yet."""
         return [one["name"] for one in self.possible_companions if is_placed_once(one) and not self._host_of(one["name"])]
