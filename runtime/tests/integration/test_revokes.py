@@ -153,8 +153,8 @@ def test_revoke_from_a_clock_that_is_far_ahead_does_not_misdate_or_hide_later_re
 
     store.add({'"later"': None})
 
-    assert store.read_new()['"later"'] == pytest.approx(time.time(), abs=600)
-    assert store.read_new() == {}
+    assert store.poll()['"later"'] == pytest.approx(time.time(), abs=600)
+    assert store.poll() == {}
 
 
 @pytest.mark.parametrize("shop", ["redis"], indirect=True)
@@ -167,7 +167,7 @@ def test_each_revoke_is_read_at_the_next_poll_although_clocks_differ(shop, monke
         store.add({revoke: None})
 
         monkeypatch.setattr(time, "time", lambda: clock() + reader_lead)
-        assert revoke in store.read_new()
+        assert revoke in store.poll()
 
 
 @pytest.mark.parametrize("shop", ["redis"], indirect=True)

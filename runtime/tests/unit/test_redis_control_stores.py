@@ -33,13 +33,23 @@ def test_revoke_is_read_after_one_that_is_dated_far_ahead_whatever_the_readers_c
 
     for revoke, date in [('"far ahead"', NOW + 600), ('"ahead"', NOW + 60), ('"punctual"', NOW)]:
         scores[revoke.encode()] = date * MICROSECONDS
-        assert store.read_new()[revoke] == date
+        assert store.poll()[revoke] == date
 
 
 def test_revoke_that_is_dated_far_ahead_is_not_read_at_each_poll():
     store = store_with({b'"far ahead"': (NOW + 600) * MICROSECONDS})
 
-    assert [len(store.read_new()) for _ in range(2)] == [1, 0]
+    assert [len(store.poll()) for _ in range(2)] == [1, 0]
+
+
+def test_requested_reading_finds_a_revoke_whose_date_has_moved_further_ahead():
+    scores = {b'"far ahead"': (NOW + 600) * MICROSECONDS}
+    store = store_with(scores)
+    store.read_new()
+
+    scores[b'"far ahead"'] += MICROSECONDS
+
+    assert store.read_new() == {'"far ahead"': NOW + 601}
 
 
 @pytest.mark.parametrize(("until", "applies"), [(None, False), (NOW - 1, False), (NOW, True), (NOW + 1, True)])

@@ -161,20 +161,21 @@ class RedisRevokes:
         """Return all revokes. Readers of Redis never have to `wait` for each other."""
         self._last_score = 0
         self.client.connection_pool.disconnect(inuse_connections=False)
-        return self._read_from_last_score()
+        return self.read_new()
 
     def count(self) -> int:
         """Return the number of stored revokes."""
         count: Any = self.client.zcard(self._key)
         return int(count)
 
-    def read_new(self) -> Revokes:
-        """Return the revokes that were added since the last reading. If there are any, those that are dated far ahead are repeated."""
+    def poll(self) -> Revokes:
+        """Call `read_new` only if the number of revokes has changed, so that those that are dated far ahead are not read each time."""
         if self.client.zcount(self._key, f"({self._last_score:.0f}", "+inf") == self._read_ahead:
             return {}
-        return self._read_from_last_score()
+        return self.read_new()
 
-    def _read_from_last_score(self) -> Revokes:
+    def read_new(self) -> Revokes:
+        """Return the revokes that were added since the last reading, and those that are dated far ahead."""
         # Use the server's clock, as revoke.lua does, so that no later revoke can get a score below `_last_score`.
         clock: Any = self.client.time()
         horizon = (clock[0] + MAX_LEAD) * MICROSECONDS + clock[1]

@@ -143,7 +143,7 @@ class _Copies:
         """Read the latest revokes from Redis when a task is received. Celery checks the request again before it runs the task."""
         if isinstance(self.store, RedisRevokes) and time.monotonic() - self._polled >= POLL_INTERVAL:
             try:
-                self.learn(self.store.read_new())
+                self.learn(self.store.poll())
             except BROKER_ERRORS as error:
                 logger.warning("Cannot read the latest revokes: %s: %s", type(error).__name__, error)
             self._polled = time.monotonic()
