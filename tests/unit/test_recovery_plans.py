@@ -58,7 +58,7 @@ def test_restore_applies_the_history_format_of_0_10_0():
 
 
 @pytest.mark.parametrize(
-    ("drained", "runs", "ends_recovery", "is_made_up"),
+    ("drained", "runs", "is_automatic", "is_made_up"),
     [
         ("ab", [], False, True),
         ("", [], False, False),
@@ -67,11 +67,11 @@ def test_restore_applies_the_history_format_of_0_10_0():
         ("ab", [], True, False),
     ],
 )
-def test_overdue_periodic_task_is_made_up_only_if_all_beats_have_been_drained_since_the_backup(drained, runs, ends_recovery, is_made_up):
+def test_overdue_periodic_task_is_made_up_only_if_all_beats_have_been_drained_since_the_backup(drained, runs, is_automatic, is_made_up):
     answers = {host: {"live": {"redis": {"0": ""}}, "drained": host in drained, "runs": runs} for host in "ab"}
     site = {"roles": {"a": MASTER}, "answers": answers, "groups": {"redis": ["a"], "celery_beat": ["a", "b"]}}
     site["applications"] = [{"name": "shop", "hosts": ["a", "b"], "queues": []}]
-    planned = backup.plan({}, **site, **STORAGE, ends_recovery=ends_recovery)
+    planned = backup.plan({}, **site, **STORAGE, is_automatic=is_automatic)
     saved = {"broker": "redis", "commit": "", "pauses": {}, "runs": {"billing": [50, 150], "monthly": [60, 900]}}
     results = {"redis": {"a": {"saved": {}}}, "rabbitmq": {}, "redis_path": ""}
     results["described"] = {"a": {"described": saved, "problems": [], "parts": {}, "saved": {}}}

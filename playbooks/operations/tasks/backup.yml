@@ -41,7 +41,7 @@
       folder: "{{ __redis.backup_folder }}"
       persistent: "{{ __redis.backup_catalog.persistent }}"
       uploads: "{{ redis_backup_upload_command | length > 0 }}"
-      ends_recovery: "{{ __recover is defined }}"
+      is_automatic: "{{ __recover is defined or __maintain is defined }}"
     by_host: {answers: __data_answer}
   run_once: true
   register: __backup_plan

@@ -59,7 +59,7 @@ def plan(
     folder: str,
     persistent: bool,
     uploads: bool,
-    ends_recovery: bool = False,
+    is_automatic: bool = False,
 ) -> dict[str, Any]:
     """Decide which hosts to back up, and whether the backup counts.
 
@@ -74,7 +74,7 @@ def plan(
         folder: the backup directory on the controller.
         persistent: whether the directory outlives the run, which the workspace of a CI job does not.
         uploads: whether `redis_backup_upload_command` is set.
-        ends_recovery: whether `recover` takes the backup. Any drained hosts are then about to resume their work.
+        is_automatic: whether `recover` or `maintain` takes the backup. A drain is then no sign that hosts are about to be replaced.
 
     Returns:
         `redis`, `rabbitmq`: the host that saves each broker; empty if the deployment has no such broker.
@@ -103,7 +103,7 @@ def plan(
     )
     return sources | {
         "applications": {found[0]: name for name, found in hosts.items() if found},
-        "drained_beats": [] if ends_recovery else drained_beats,
+        "drained_beats": [] if is_automatic else drained_beats,
         "time": int(now),
         "deployment": deployment,
         "path": f"{folder}/{file_name(int(now), deployment)}",
