@@ -87,7 +87,6 @@
       celery_platform.stack.celery_drain:
         state: "{{ __drain.options.state }}"
         note: since {{ now(utc=true, fmt='%Y-%m-%d %H:%M') }} UTC, by {{ lookup('ansible.builtin.env', 'USER') | default('root', true) }}
-      throttle: "{{ __site.machine_throttle }}"
       register: __drained
 
     - name: Show the drain state

@@ -132,13 +132,10 @@
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - *variables
-
     - name: Drain the host until the restore has ended
       celery_platform.stack.celery_drain:
         state: drained
         note: "{{ __recover.note }}"
-      throttle: "{{ __site.machine_throttle }}"
       when: [*is_real, inventory_hostname in __recover.held]
 
 - name: Start the other services
@@ -196,10 +193,9 @@
       celery_platform.stack.celery_drain:
         state: active
         only_note: "{{ __recover.note }}"
-      throttle: "{{ __site.machine_throttle }}"
       register: __recover_undrained
 
-    # A drained host could not test its release. Only the first name of a machine finds the note, because its aliases share the drain.
+    # A drained host could not test its release. Only one name of a machine may find the note, because its aliases share the drain.
     - name: Check the new workers
       ansible.builtin.include_role:
         name: celery_platform.stack.celery_app

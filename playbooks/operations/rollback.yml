@@ -152,7 +152,6 @@
       celery_platform.stack.celery_drain:
         state: drained
         note: by a rollback to a release that this host lacks. Run deploy --keep-release before undrain
-      throttle: "{{ __site.machine_throttle }}"
       when: inventory_hostname in __rollback_plan.drain | default([]) and __rollback_kept is not skipped and not __rollback_kept.drained
 
     - name: Configure the next rollback to go further back

@@ -58,6 +58,9 @@ from ..module_utils.releases.overlap_units import copies_of
 from ..module_utils.releases.release_history import record_starts
 from ..module_utils.releases.revisions import locked
 
+#: The aliases of a machine change the mark at the same time. The mark has its own lock, so that a drain never waits for a switch.
+MARK_LOCK = ".drain"
+
 
 def drain(systemd: Systemd, units: list[str], note: str, check: bool) -> dict[str, Any]:
     """Mark the host as drained and stop the units; return the module's result.
@@ -71,7 +74,8 @@ def drain(systemd: Systemd, units: list[str], note: str, check: bool) -> dict[st
     marks = not os.path.exists(DRAINED) or (is_replaceable and not is_temporary_drain(note))
     running = [unit for unit in units if systemd.show(unit)["ActiveState"] not in ("inactive", "failed")]
     if marks and not check:
-        replace_file(DRAINED, f"# {note}\ncelery_host_drained 1\n")
+        with locked(MARK_LOCK):
+            replace_file(DRAINED, f"# {note}\ncelery_host_drained 1\n")
     if running and not check:
         code, out = systemd("stop", *running)
         if code:
@@ -91,7 +95,8 @@ def undrain(systemd: Systemd, units: list[str], check: bool) -> dict[str, Any]:
     result = {"changed": os.path.exists(DRAINED) or bool(stopped), "units": stopped, "note": drained_note()}
     if check:
         return result
-    remove_files(DRAINED)
+    with locked(MARK_LOCK):
+        remove_files(DRAINED)
     if stopped:
         # All at once, so that no worker waits for another.
         systemd("start", "--no-block", *stopped)

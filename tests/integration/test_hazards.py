@@ -5,6 +5,7 @@ import os
 import pickle
 import shelve
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
 from types import SimpleNamespace
 from zoneinfo import ZoneInfo
@@ -14,6 +15,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.health impor
 from ansible_collections.celery_platform.stack.plugins.module_utils.health.expected import Expected
 from ansible_collections.celery_platform.stack.plugins.module_utils.host import systemd_units
 from ansible_collections.celery_platform.stack.plugins.module_utils.migration import plain_schedule
+from ansible_collections.celery_platform.stack.plugins.module_utils.releases import revisions
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases.pauses import copy_pauses
 from ansible_collections.celery_platform.stack.plugins.modules import celery_drain
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import stored_data
@@ -92,9 +94,26 @@ def test_machine_record_from_the_last_release_causes_no_drain_on_the_first_boot(
     assert [boot(tmp_path, "a", "i-1"), boot(tmp_path, "b", "i-2")] == [False, True]
 
 
-def test_automatic_drain_is_reported_until_an_operator_drains_the_host(tmp_path, monkeypatch):
+@pytest.fixture
+def drain_mark(tmp_path, monkeypatch):
+    mark = tmp_path / "etc/celery/drained.prom"
     for module in (systemd_units, celery_drain):
-        monkeypatch.setattr(module, "DRAINED", str(tmp_path / "etc/celery/drained.prom"))
+        monkeypatch.setattr(module, "DRAINED", str(mark))
+    monkeypatch.setattr(revisions, "LOCK", str(tmp_path / "lock"))
+    return mark
+
+
+def test_aliases_of_a_machine_drain_it_at_the_same_time_and_during_a_switch(drain_mark):
+    with ThreadPoolExecutor(4) as pool, revisions.locked():
+        for _ in range(30):
+            drains = [pool.submit(celery_drain.drain, None, [], "by the test", check=False) for _ in range(4)]
+
+            assert [drain.result(timeout=30)["note"] for drain in drains] == ["by the test"] * 4
+            drain_mark.unlink()
+
+
+@pytest.mark.usefixtures("drain_mark")
+def test_automatic_drain_is_reported_until_an_operator_drains_the_host(tmp_path):
     check = survey.probes_of(Expected("app1"), "")["drain"]
     boot(tmp_path, "a", None)
     assert check().findings == []

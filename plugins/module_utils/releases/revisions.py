@@ -26,9 +26,12 @@ LOCK = "/run/celery-revision.lock"
 
 
 @contextmanager
-def locked() -> Iterator[None]:
-    """Hold the lock for changes to this host's applications. A module can keep running after its controller was killed."""
-    with open(LOCK, "w") as lock:
+def locked(suffix: str = "") -> Iterator[None]:
+    """Hold the lock for changes to this host's applications. A module can keep running after its controller was killed.
+
+    A `suffix` selects a separate lock.
+    """
+    with open(LOCK + suffix, "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         yield
 
