@@ -49,7 +49,11 @@ class ActionModule(ActionBase):
         # Publish the facts if a setting may read one of them. The empty name stands for a computed name, as in 'ansible_' ~ interface,
         # which could be any fact.
         if self._named_by_settings(variables) & {"", "facts", *facts}:
-            published |= {f"ansible_{name}": value for name, value in facts.items() if name not in variables.get("ansible_facts", {})}
+            kept = variables.get("ansible_facts", {})
+            # A fact cache may still describe the machine that this host has replaced.
+            if "machine_id" in kept and kept["machine_id"] != facts.get("machine_id"):
+                kept = {}
+            published |= {f"ansible_{name}": value for name, value in facts.items() if name not in kept}
         return result | {"ansible_facts": published, "facts": {name: value for name, value in facts.items() if USED.fullmatch(name)}}
 
     @staticmethod

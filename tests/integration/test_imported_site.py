@@ -68,6 +68,18 @@ def test_facts_of_other_plays_are_unchanged(project):
 
 
 @pytest.mark.slow
+def test_cached_facts_of_a_replaced_machine_are_not_used(project):
+    project.write({"inventory/host_vars/one.yml": "redis_maxmemory: '{{ ansible_facts.memtotal_mb }}mb'"})
+    facts = {"ansible_machine_id": "lost", "ansible_memtotal_mb": 1, "cacheable": True}
+    lost = {"hosts": "one", "gather_facts": False, "tasks": [{"set_fact": facts}]}
+    project.write({"lost.yml": json.dumps([lost])})
+    project.write({"site.yml": json.dumps([READ_FACTS, asserting("redis_maxmemory != '1mb'", hosts="one", gather_facts=False)])})
+
+    project.run("ansible-playbook", "lost.yml")
+    project.run("ansible-playbook", "site.yml")
+
+
+@pytest.mark.slow
 def test_settings_can_read_the_facts_of_another_host(project):
     project.write({"inventory/host_vars/one.yml": "redis_maxmemory: '{{ hostvars.two.ansible_facts.memtotal_mb }}mb'"})
     setting = asserting("redis_maxmemory is match('[0-9]+mb')", hosts="one", gather_facts=False)
