@@ -11,8 +11,8 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.h
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.options import RefusedError
 
 TAKEN = 1_798_761_600
-NEW = {"applications": {}}
-DEPLOYED = {"applications": {"shop": {"current": "a"}}}
+NEW = {"drained": False, "applications": {}}
+DEPLOYED = {"drained": False, "applications": {"shop": {"current": "a"}}}
 
 
 @pytest.fixture
@@ -153,11 +153,44 @@ def test_backups_commit_is_refused_if_a_surviving_history_has_a_newer_release(so
 
 
 def test_newer_release_that_a_surviving_application_runs_does_not_prevent_the_recovery_of_another(source):
-    listings = {"a": NEW, "blog1": {"applications": {"blog": {"current": "b"}}}}
+    listings = {"a": NEW, "blog1": {"drained": False, "applications": {"blog": {"current": "b"}}}}
 
     planned = plan(*source, listings, runs=[run(AFTER, "a, b")], others=[{"name": "blog", "hosts": ["blog1"], "queues": []}])
 
     assert planned["versions"]["shop"]["version"][:12] == source[1]
+
+
+@pytest.mark.parametrize(
+    ("release", "runs", "is_kept"),
+    [("a", [], True), ("b", [], False), ("b", [run(AFTER, "b")], True), ("a", [run(AFTER, "b", "failed")], True)],
+)
+def test_drained_host_keeps_only_the_release_of_the_backup_or_of_a_later_run(source, release, runs, is_kept):
+    drained = {"drained": True, "applications": {"shop": {"current": release}}}
+
+    planned = plan(*source, {"lost": NEW, "drained": drained}, runs=runs)
+
+    assert planned["built"] == ([] if is_kept else ["shop"])
+
+
+def test_release_that_was_rolled_back_after_the_backup_is_not_kept(source):
+    listings = {"lost": NEW, "drained": DEPLOYED | {"drained": True}}
+
+    with pytest.raises(RefusedError, match="tried the release earlier"):
+        plan(*source, listings, runs=[run(AFTER, "earlier", operation="rollback")])
+
+
+def test_checkout_of_a_shallow_clone_follows_it_when_it_is_deepened(source, tmp_path):
+    folder, earlier = source
+    clone = tmp_path / "clone"
+    repository.git(tmp_path, "clone", "--depth=1", folder.parent.as_uri(), clone)
+    repository.fetch(clone.as_uri(), repository.full_commit(clone, "HEAD"), tmp_path / "built")
+    repository.git(clone, "-c", "user.name=Test", "-c", "user.email=test@example.org", "commit", "--allow-empty", "--message=3")
+    repository.fetch(clone.as_uri(), repository.full_commit(clone, "HEAD"), tmp_path / "built")
+    repository.git(clone, "fetch", "--unshallow")
+
+    repository.fetch(clone.as_uri(), repository.full_commit(clone, earlier), tmp_path / "built")
+
+    assert (tmp_path / "built/backend/version").read_text() == "1"
 
 
 def test_run_for_one_application_does_not_hide_the_new_release_of_another():

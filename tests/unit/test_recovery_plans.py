@@ -74,7 +74,7 @@ def test_overdue_periodic_task_is_made_up_only_if_all_beats_have_been_drained_si
     planned = backup.plan({}, **site, **STORAGE, is_automatic=is_automatic)
     saved = {"broker": "redis", "commit": "", "pauses": {}, "runs": {"billing": [50, 150], "monthly": [60, 900]}}
     results = {"redis": {"a": {"saved": {}}}, "rabbitmq": {}, "redis_path": ""}
-    results["described"] = {"a": {"described": saved, "problems": [], "parts": {}, "saved": {}}}
+    results["described"] = {host: {"described": saved, "problems": [], "parts": {}, "saved": {}} for host in "ab"}
     manifest = backup.combine({}, planned=planned, data={"redis": "old"}, applications=site["applications"], **results)["manifest"]
     decrypted = {"manifest": manifest, "files": [restore.REDIS_FILE]}
     options = {"application": None, "dead_letters": False}
@@ -86,6 +86,13 @@ def test_overdue_periodic_task_is_made_up_only_if_all_beats_have_been_drained_si
     facts = {"file": "backup", "others": [], "queues": {}, "manifest": manifest, "applications": [], "now": 200, "check": True}
     report = restore.report(options, planned=found, loaded={}, restored={}, **facts)
     assert ("does not make them up: billing." in report["text"]) != is_made_up
+
+
+def test_backup_takes_the_release_from_a_host_that_is_not_drained():
+    answers = {host: {"live": {"redis": {"0": ""}}, "drained": host == "a"} for host in "ab"}
+    site = {"roles": {"a": MASTER}, "answers": answers, "groups": {"redis": ["a"], "celery_worker": ["a", "b"]}}
+
+    assert backup.plan({}, **site, **STORAGE, applications=[{"name": "shop", "hosts": ["a", "b"]}])["applications"] == {"b": "shop"}
 
 
 def test_beat_outside_the_inventory_does_not_count_as_drained():

@@ -158,7 +158,8 @@ class RevisionCheck:
             UnitError: if the check fails.
         """
         history = self._revisions.load_history()
-        name = history.name_at(os.path.join(self._revisions.next, RELEASE)) if self._revisions.new_release() else ""
+        wanted = history.name_at(os.path.join(self._revisions.next, RELEASE))
+        name = wanted if self._revisions.new_release() else ""
         try:
             self.check()
         except UnitError:
@@ -168,6 +169,8 @@ class RevisionCheck:
             if name and history.records[name].outcome == FAILED_CHECK:
                 history.set_outcome(name, "")
         finally:
-            if name and self._module.params["commit"]:
-                history.records[name].commit = self._module.params["commit"]
+            commit = self._module.params["commit"]
+            # The files of the running release may have been committed since it was built. A recovery can rebuild only a clean commit.
+            if wanted and commit and (name or history.records[wanted].commit.endswith("-dirty")):
+                history.records[wanted].commit = commit
             self._revisions.prune_releases(history)

@@ -13,8 +13,11 @@ from .repository import git
 DIGITS = 12
 
 
-def commit_of(source: Path, files: list[Path]) -> str:
-    """Return the abbreviated commit of a directory, with `-dirty` if the files differ from it; '' if the commit has none of the files."""
+def commit_of(source: Path, files: list[Path], requirements: Path | None = None) -> str:
+    """Return the abbreviated commit of a directory, with `-dirty` if the files differ from it; '' if the commit has none of the files.
+
+    The file `requirements` is compared too if the commit has it, because it determines the release without always being packed.
+    """
     try:
         commit = git(source, "rev-parse", "--verify", "--quiet", "HEAD")[0].strip()
         entries = git(source, "ls-tree", "-r", "-z", "HEAD")
@@ -41,6 +44,7 @@ def commit_of(source: Path, files: list[Path]) -> str:
         all(map(os.path.lexists, tracked))
         and _differ_only_by_conversion(source, differing, tracked, algorithm)
         and all(_is_at_commit(submodule, tracked[submodule], files) for submodule in submodules)
+        and not (requirements and _is_edited(requirements, commit, algorithm))
     )
     if is_clean:
         return commit[:DIGITS]
@@ -58,6 +62,16 @@ def _differ_only_by_conversion(source: Path, files: list[Path], tracked: dict[Pa
         if git(source, "config", "--null", "--type=bool", "--default=false", "core.autocrlf") == ["true"]:
             return True
     return {source / name for name in git(source, "ls-files", "-z", "--", ":(attr:eol=crlf)")}.issuperset(files)
+
+
+def _is_edited(path: Path, commit: str, algorithm: str) -> bool:
+    """Return whether a commit has a text file, but with other lines."""
+    try:
+        saved = git(path.parent, "rev-parse", "--verify", "--quiet", f"{commit}:./{path.name}")[0].strip()
+        content = _content(path)
+    except OSError:
+        return False
+    return saved not in (_blob_hash(content, algorithm), _blob_hash(content.replace(b"\r\n", b"\n"), algorithm))
 
 
 def _content(path: Path) -> bytes:

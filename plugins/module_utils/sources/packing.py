@@ -250,7 +250,7 @@ def _describe(request: Request, application: Application, vendored: Path | None)
     name = release_id
     if vendored and any(vendored.iterdir()):
         name += f"-{vendored.name}"
-    commit = commits.commit_of(request.source, application.files) if application.files else ""
+    commit = commits.commit_of(request.source, application.files, request.requirements) if application.files else ""
     is_installed = archive.requires_source(application.lines) or (request.install and builders(request.source) is not None)
     return PackedRelease(
         id=release_id,

@@ -82,7 +82,7 @@ def _fetch_references(folder: Path, url: str, version: str, variables: Mapping[s
     elif url.startswith("file://") and re.fullmatch("[0-9a-f]{40}", version):
         references.append(version)
     try:
-        git(folder, "fetch", "--quiet", "--force", "--prune", "origin", *references, variables=variables)
+        git(folder, "fetch", "--quiet", "--force", "--prune", "--update-shallow", "origin", *references, variables=variables)
     except OSError as error:
         raise OSError(f"{error}\nTo change only settings, set site_keep_release (--keep-release).") from None
 

@@ -30,8 +30,12 @@ def require_broker(_: Facts, *, groups: Mapping[str, Sequence[str]], hosts: Sequ
 def application_hosts(
     applications: Sequence[Facts], beats: Sequence[str], workers: Sequence[str], answers: Mapping[str, Facts]
 ) -> dict[str, list[str]]:
-    """Return the hosts of each application that have answered, its beats first."""
+    """Return the hosts of each application that have answered, its beats first.
+
+    Among beats and among workers, drained hosts come last, because they may have a release that was rolled back.
+    """
     usable = [host for host in dict.fromkeys([*beats, *workers]) if "live" in answers.get(host, {})]
+    usable.sort(key=lambda host: (host not in beats, bool(answers[host].get("drained"))))
     return {application["name"]: [host for host in usable if host in application["hosts"]] for application in applications}
 
 

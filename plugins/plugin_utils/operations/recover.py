@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -49,7 +49,7 @@ def _version_of(source: str, commit: str) -> dict[str, str]:
         try:
             parts["version"] = repository.full_commit(Path(top), commit)
         except OSError:
-            raise OSError(f"{top} does not have it. If another clone does, run git fetch") from None
+            raise OSError(f"{top} does not have it. If another clone does, run git fetch, in a shallow clone with --unshallow") from None
     with tempfile.TemporaryDirectory(prefix="celery-platform-") as folder:
         repository.fetch(parts.get("repository", found["repository"]), parts["version"], Path(folder))
         repository.subdirectory_of(Path(folder), parts.get("subdirectory", found["subdirectory"]))
@@ -107,6 +107,22 @@ def _check_complete(options: Facts, file: str, manifest: Facts) -> None:
         )
 
 
+def _survivors(name: str, listings: Mapping[str, Facts], wanted: Collection[str]) -> list[str]:
+    """Return the hosts whose release an application can keep.
+
+    A rollback drains a host that lacks the earlier release. A drained host therefore counts only if it has one of the `wanted` releases,
+    or if those are unknown.
+    """
+    survivors = []
+    for host, listing in listings.items():
+        if name not in listing["applications"]:
+            continue
+        is_outdated = listing["drained"] and wanted and listing["applications"][name]["current"] not in wanted
+        if not is_outdated:
+            survivors.append(host)
+    return survivors
+
+
 def plan(
     options: Facts,
     *,
@@ -147,19 +163,24 @@ def plan(
     _check_complete(options, file, manifest)
     taken = manifest.get("time") or backup_time(file)
     running = {found["current"] for listing in listings.values() for found in listing["applications"].values()}
-    saved = {described.get("release") for described in manifest.get("applications", {}).values()}
-    newer_release = ", ".join(sorted(History(histories, taken).last_releases(len(applications)) - saved - running))
+    saved = {described["release"] for described in manifest.get("applications", {}).values() if described.get("release")}
+    history = History(histories, taken)
+    recent = history.last_releases(len(applications))
+    newer_release = ", ".join(sorted(recent - saved - running))
+    wanted = recent if history.has_run("rollback") else recent | saved
     age = f", taken {duration(now - taken)} ago" if taken else ""
     lines = [f"The key opens the backup {file}{age}.", *(manifest_lines(manifest) if manifest else ())]
     lines += _check_queues(options, decrypted, applications)
     built, versions = [], {}
     for application in applications:
         name, hosts = application["name"], [host for host in application["hosts"] if host in workers]
-        survivors = [host for host in hosts if name in listings[host]["applications"]]
+        survivors = _survivors(name, {host: listings[host] for host in hosts}, wanted)
         version = {}
         if hosts and newer_release and not (survivors or options["from_source"]):
             # Do not choose the backup's commit silently, because the waiting tasks and the database may need the newer code.
-            problem = f"{name} has lost all its hosts, and a run after the backup has deployed or tried the release {newer_release}."
+            problem = (
+                f"{name} has no host with a usable release, and a run after the backup has deployed or tried the release {newer_release}."
+            )
             if commit := manifest.get("applications", {}).get(name, {}).get("commit"):
                 problem += f" That may be other code than the backup's commit {commit}."
             raise RefusedError(f"{problem}\n{FROM_SOURCE.format(name)} {UNCHANGED}")
@@ -175,6 +196,6 @@ def plan(
             if check:
                 lines.append(f"After the loss of these hosts, it would get {code}.")
         elif hosts:
-            lines.append(f"{name} has lost all its hosts, and gets {code}.")
+            lines.append(f"{name} has no host with a usable release, and gets {code}.")
     held = [host for host in workers if not listings[host]["applications"]]
     return {"built": built, "versions": versions, "held": held, "note": RECOVERY_DRAIN, "text": "\n".join(lines)}
