@@ -1,15 +1,18 @@
-"""Decisions that precede the deletion of a broker's data. The lab scenarios run these operations, but CI meets few of their refusals."""
+"""Decisions that precede the deletion of data. The lab scenarios run these operations, but CI meets few of their refusals."""
 
+import os
 import re
+import time
 from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.formats import layout
+from ansible_collections.celery_platform.stack.plugins.module_utils.host import cache_expiry
 from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq import survey
 from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.cli import RabbitError
 from ansible_collections.celery_platform.stack.plugins.module_utils.redis.repair import Replication
-from ansible_collections.celery_platform.stack.plugins.module_utils.releases import uninstall
+from ansible_collections.celery_platform.stack.plugins.module_utils.releases import python_pruning, uninstall
 from ansible_collections.celery_platform.stack.plugins.module_utils.storage import stored_items
 from ansible_collections.celery_platform.stack.plugins.modules import (
     _uninstall,
@@ -157,3 +160,32 @@ def test_purge_keeps_the_data_and_the_key_of_a_service_that_was_taken_over(remov
     (tmp_path / "taken over").touch()
 
     assert remove(purge=True) == []
+
+
+@pytest.mark.parametrize("suffix", ["", ".tar.gz"], ids=["directory", "archive"])
+def test_python_of_a_release_that_is_not_built_yet_is_kept(tmp_path, suffix):
+    for name in ("py3.14-uv", "py3.15-uv"):
+        (tmp_path / name).mkdir()
+        (tmp_path / name / python_pruning.COMPLETE).touch()
+    (releases := tmp_path / "releases").mkdir()
+    release = releases / f"0123456789ab-py3.15-uv{suffix}"
+    if suffix:
+        release.touch()
+    else:
+        release.mkdir()
+
+    assert python_pruning.prune_pythons(str(tmp_path), [str(releases)]) == [str(tmp_path / "py3.14-uv")]
+
+
+@pytest.mark.parametrize(("days", "is_kept"), [(29, True), (31, False)])
+def test_build_cache_expires_by_its_creation_despite_recent_use(tmp_path, monkeypatch, days, is_kept):
+    cache = tmp_path / "shop"
+    (cache / "uv/archive-v0").mkdir(parents=True)
+    (tag := cache / "uv/CACHEDIR.TAG").touch()
+    os.utime(tag, (0, time.time() - days * 86400))
+    monkeypatch.setattr(cache_expiry, "BUILD_CACHES", str(tmp_path))
+    monkeypatch.setattr(cache_expiry, "build_caches", lambda: [str(cache)])
+
+    cache_expiry.remove_old_caches()
+
+    assert cache.exists() is is_kept

@@ -156,6 +156,16 @@ def test_only_the_cache_instance_may_be_flushed(in_cache, granted):
     assert {"+flushdb", "allkeys"} & set(rules({"name": "cache", "purpose": "cache", "prefix": ""}, in_cache)) == granted
 
 
+def test_workers_and_producers_are_confined_to_their_applications_cache_database():
+    shop = {"celery_app_cache_url_variables": ["CACHE_URL"], "celery_app_cache_database": 3}
+    shop |= {"celery_app_redis_password": "worker", "celery_producer_redis_password": "producer"}
+    settings = SETTINGS | shop | {"celery_monitor_user": "monitoring", "redis_users": []}
+
+    cache = Deployment(StaticInputs(settings, HOSTS | {"app": HOSTS["app"] | shop})).redis.cache
+
+    assert cache.cache_databases_by_user == {"shop": [3], "shop-producer": [3]}
+
+
 def test_python_versions_come_from_the_applications_own_hosts():
     probed = {
         name: host | {"__common_probe": {"host": {"pythons": {"python3": f"3.11.{n}"}}}} for n, (name, host) in enumerate(HOSTS.items())

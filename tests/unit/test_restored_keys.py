@@ -123,6 +123,16 @@ def test_restored_result_keeps_its_expiry():
     assert list(restored_keys.Keys(source, target).missing([b"key"])) == [[("SET", b"key", b"result", "NX", "PXAT", 5000)]]
 
 
+@pytest.mark.parametrize(("seconds", "milliseconds", "deadline"), [(5, 5000, 5000), (-1, -1, 0)], ids=["expiring", "permanent"])
+def test_restored_application_key_keeps_its_expiry_in_milliseconds(seconds, milliseconds, deadline):
+    replies = {"EXPIRETIME": seconds, "PEXPIRETIME": milliseconds, "DUMP": b"dump"}
+    source = SimpleNamespace(pipeline=lambda commands: [replies[name] for name, _ in commands])
+
+    writes = restored_keys.Keys(source, Mock()).whole([b"session"])
+
+    assert list(writes) == [[("EVAL", restored_keys.RESTORE_IF_MISSING, 1, b"session", deadline, b"dump")]]
+
+
 @pytest.mark.parametrize(
     ("score", "is_lost", "decision"),
     [(b"4000000000", True, "scheduled"), (b"4000000000", False, "restored"), (b"100", True, "restored"), (b"-1", True, "restored")],

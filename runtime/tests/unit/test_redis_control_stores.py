@@ -2,9 +2,11 @@
 
 import time
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
+from celery_platform._brokers.pauses.keeping import PauseKeeper
 from celery_platform._brokers.pauses.model import Pause
 from celery_platform._brokers.pauses.redis_store import RedisPauses
 from celery_platform._control.revoke_stores import RedisRevokes
@@ -58,3 +60,20 @@ def test_receipt_applies_only_to_pauses_that_began_by_its_time(until, applies):
     store.client = SimpleNamespace(get=lambda _: until and str(until).encode())
 
     assert store.has_receipt("default", Pause(NOW, "operator", "")) is applies
+
+
+def test_resumed_pause_does_not_return_after_a_loss_of_data():
+    store = Mock(spec=RedisPauses)
+    keeper = PauseKeeper(store)
+
+    def poll(stored, has_receipt):
+        store.get.return_value, store.has_receipt.return_value = stored, has_receipt
+        pause = keeper.read("default")
+        keeper.write()
+        return pause
+
+    assert poll(Pause(NOW, "operator", ""), has_receipt=False)
+    assert poll(None, has_receipt=True) is None
+
+    assert poll(None, has_receipt=False) is None
+    store.add.assert_not_called()

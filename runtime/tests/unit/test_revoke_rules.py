@@ -2,12 +2,14 @@
 
 import time
 import uuid
+from unittest.mock import Mock
 
 import pytest
 
 from celery_platform._control.revoke_stores import encode, latest
 from celery_platform._core import layout
-from celery_platform._core.revoke_rules import CREATED_HEADER, UNDATED_AGE, is_revoked
+from celery_platform._core.revoke_rules import CREATED_HEADER, UNDATED_AGE, is_cancelled, is_revoked, may_be_unscheduled
+from celery_platform._operations import revocation
 
 BY_ID, BY_STAMP = {"id": "reminder"}, {"id": "other", "stamps": {"customer": [41, 42]}}
 
@@ -55,3 +57,17 @@ def test_oldest_revokes_are_dropped_at_the_limit(monkeypatch):
     monkeypatch.setattr(layout, "MAX_REVOKES", 2)
 
     assert list(latest([('"new"', 3), ('"oldest"', 1), ('"old"', 2)])) == ['"old"', '"new"']
+
+
+def test_task_that_is_started_early_is_traced_but_not_cancelled(monkeypatch):
+    headers, stored = BY_ID | {"eta": "2027-01-01T00:00:00+00:00", CREATED_HEADER: 100}, {}
+    app, task = Mock(), Mock(original=Mock(headers=headers))
+    app.conf.broker_transport_options = {}
+    app.control.broadcast.return_value = [{"worker": {"ok": "new revokes loaded"}}]
+    monkeypatch.setattr(revocation, "RedisRevokes", lambda _: Mock(add=stored.update))
+
+    assert revocation.run_now(app, Mock(), Mock(run_now=lambda _: True), [task]) == (1, "")
+
+    revokes = dict.fromkeys(stored, 200)
+    assert not is_cancelled(headers, revokes)
+    assert may_be_unscheduled(headers, revokes, since=150)

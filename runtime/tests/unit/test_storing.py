@@ -19,7 +19,7 @@ from kombu.exceptions import OperationalError
 from celery_platform._compat import extensions
 from celery_platform._core.context import assigned
 from celery_platform._core.layout import OUTCOMES
-from celery_platform._results import chords, ordering, postponed, retries, storing
+from celery_platform._results import chords, conditional, ordering, postponed, retries, storing
 from celery_platform._results.postponed import Outcome
 
 TIMEOUT = 3
@@ -475,3 +475,14 @@ def test_unreachable_header_tasks_are_counted(backend, seen, state, value):
     getattr(backend, storing.METHODS[state])("task", value, request=run(chain=json.loads(json.dumps(steps))))
 
     assert set(seen.counted) == {("left", state), ("right", state), ("inner body", state), ("placed body", state)}
+
+
+@pytest.mark.parametrize(("is_extended", "name"), [(False, None), (True, "add")])
+def test_state_for_redis_has_the_task_name_only_with_result_extended(is_extended, name):
+    app = Celery(set_as_current=False)
+    app.conf.result_extended = is_extended
+    backend = conditional.ConditionalBackend(app=app, url="redis://unused.invalid")
+
+    stored = backend._encode_state("id", 3, "SUCCESS", None, Context(task="add"))
+
+    assert json.loads(stored).get("name") == name
