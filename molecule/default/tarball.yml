@@ -8,6 +8,9 @@
       ansible.builtin.command:
         argv: ["{{ ansible_playbook_python }}", -m, support.collection, "{{ playbook_dir }}/inventory"]
         chdir: "{{ playbook_dir | dirname | dirname }}/tests"
+      # CI saves time with the agent. Its idempotence run still works without.
+      environment:
+        CELERY_PLATFORM_AGENT: "{{ 'no' if lookup('ansible.builtin.env', 'TEST_RELEASE') else 'yes' }}"
       vars:
         ansible_become: false
         ansible_python_interpreter: "{{ ansible_playbook_python }}"

@@ -127,6 +127,7 @@ def test_agent_uses_sudo_for_the_same_user_if_that_is_configured(host):
     assert THROUGH_AGENT in host.play(task, ANSIBLE_BECOME_ALLOW_SAME_USER="true")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "settings",
     [{}, pytest.param({"ANSIBLE_SSH_ARGS": "-C", "ANSIBLE_CALLBACKS_ENABLED": "celery_platform.stack.one_run"}, marks=slow)],
@@ -147,6 +148,7 @@ def test_reset_connection_ends_the_agent(host, settings):
     assert output.count(THROUGH_AGENT) == 2
 
 
+@pytest.mark.slow
 def test_agent_is_not_used_if_sshd_allows_only_one_session(host):
     host.append("sshd_config", "MaxSessions 1")
 

@@ -65,6 +65,7 @@ def test_project_gets_its_own_directory_and_the_imported_variables(tmp_path):
     assert json.loads(output.partition("=>")[2])["msg"] == VARIABLES
 
 
+@pytest.mark.slow
 def test_inventory_with_a_real_server_cannot_become_a_lab(tmp_path):
     write(tmp_path, {"requirements.txt": "celery==5.7.0\n", "shop.py": APPLICATION, ".env": "DB_HOST=db.example.org"})
     init(tmp_path, "--env-file=.env")

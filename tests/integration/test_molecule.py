@@ -24,6 +24,7 @@ def archive(tmp_path_factory):
 
 
 # The Django scenario has no inventory until `molecule create` has run.
+@pytest.mark.slow
 @pytest.mark.needs("clone")
 @pytest.mark.parametrize("scenario", ["default", *slow_cases("django")])
 def test_scenario_loads_without_git(archive, tmp_path, scenario):

@@ -13,6 +13,7 @@ def project(tmp_path_factory):
     return staging_repository.with_scenario(tmp_path_factory.mktemp("team"))
 
 
+@pytest.mark.slow
 def test_existing_scenario_is_not_replaced(project):
     files = {str(file.relative_to(project.folder)): file.read_text() for file in project.folder.glob("molecule/**/*.*")}
     command = (sys.executable, project.home / "collections/celery_stack.py", "scenario")

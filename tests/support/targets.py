@@ -39,7 +39,6 @@ LONGEST_FILES = (
     "tests/integration/test_hardened_hosts.py",
     "tests/integration/test_variables_command.py",
     "runtime/tests/integration/test_growth.py",
-    "tests/integration/test_scenario_command.py",
     "tests/integration/test_lock_indexes.py",
     "tests/integration/test_plain_services.py",
     "runtime/tests/integration/test_beat_outages.py",

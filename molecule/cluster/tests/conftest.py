@@ -2,8 +2,8 @@
 
 import pytest
 
-#: The tests of test_console.py that check behaviour which is particular to RabbitMQ, and are quick enough for CI.
-CONSOLE_IN_CI = ("test_failed_task_is_replayed", "test_mistyped_id")
+#: The test of test_console.py that checks behaviour which is particular to RabbitMQ, and is quick enough for CI.
+CONSOLE_IN_CI = "test_mistyped_id"
 
 
 def pytest_itemcollected(item):

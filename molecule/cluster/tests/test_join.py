@@ -17,7 +17,7 @@ GROW_ONE = "rabbitmq-queues add_member --vhost=orders critical rabbit@data2"
 @pytest.mark.parametrize(
     "commands",
     [
-        pytest.param(SHRINK, id="before the first replica, by version 0.4.0"),
+        pytest.param(SHRINK, id="before the first replica, by version 0.4.0", marks=pytest.mark.slow),
         pytest.param(f"{SHRINK} && touch {MARKER} && {GROW_ONE}", id="after the first replica", marks=pytest.mark.nightly),
         pytest.param(LEAVE, id="before join_cluster", marks=pytest.mark.nightly),
         pytest.param(f"{LEAVE} && rabbitmqctl join_cluster rabbit@data1", id="before start_app", marks=pytest.mark.nightly),

@@ -138,6 +138,7 @@ def test_mistyped_id_is_unknown(browser: Browser, node: Node) -> None:
     assert "Tasks affected" not in recorded
 
 
+@pytest.mark.slow
 def test_stopped_worker_changes_the_overview(browser: Browser, node: Node) -> None:
     unit = "celery-orders-worker@batch"
     browser.open("/")

@@ -68,6 +68,7 @@ def log_failure(node: Node, id: str, depth: int = 200) -> None:
     node.host.check_output(shlex.join([*unit, "python3", "-c", FAILURE, id, str(depth)]) + " && journalctl --sync")
 
 
+@only_in_test_all
 @pytest.mark.parametrize("words", ["status", *slow_cases("history", "limits", "dead-letters", "task none", "resume batch", "backlog")])
 def test_direct_command_and_playbook_print_the_same_json(node: Node, words: str, monkeypatch: pytest.MonkeyPatch) -> None:
     def document() -> object:

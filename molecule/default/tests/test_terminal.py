@@ -35,6 +35,7 @@ def test_status_of_a_healthy_deployment(node: Node) -> None:
     assert re.search(r"^dead letters +\d+", shown, re.MULTILINE)
 
 
+@pytest.mark.slow
 def test_tasks_that_failed_are_listed_and_replayed(node: Node, orders: Celery) -> None:
     failed = orders.send_task("orders.tasks.decline_payment", (7,)).id
     node.host.run_expect([0], f"timeout 60 sh -c 'until celery-exec celery-platform dead-letters show {failed}; do sleep 1; done'")
@@ -65,6 +66,7 @@ def broken_worker(node: Node) -> Iterator[None]:
         node.host.check_output("systemctl reset-failed celery-orders-worker@batch && systemctl restart celery-orders-worker@batch")
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("broken_worker")
 def test_status_reports_a_failing_worker_and_the_cause(node: Node, orders: Celery) -> None:
     sent = [orders.send_task("orders.tasks.batch_report", ("2026-11-20", 3)) for _ in range(2)]

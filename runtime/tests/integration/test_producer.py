@@ -134,6 +134,7 @@ def test_encrypted_result_is_bound_to_its_task_id_if_the_backend_is_used_first(s
     assert "encrypted for a different task or result" in output
 
 
+@only_in_test_all
 @pytest.mark.parametrize("shop", ["rabbitmq", pytest.param("redis", marks=only_in_test_all)], indirect=True)
 def test_forked_processes_and_threads_can_send(shop: Site) -> None:
     """As under gunicorn with `--preload` and under uWSGI, the parent has already sent a task, and has open connections."""

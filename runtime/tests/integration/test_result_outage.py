@@ -149,7 +149,7 @@ def test_cancelled_task_is_reported_although_its_state_cannot_be_stored(site: Si
     assert json.loads(cli(site, "scheduled", "list", "--json").stdout) == []
 
 
-@pytest.mark.parametrize("port", ["redis", "rabbitmq"], indirect=True)
+@pytest.mark.parametrize("port", ["redis", pytest.param("rabbitmq", marks=only_in_test_all)], indirect=True)
 @pytest.mark.promise("Outcomes wait for the result backend")
 def test_waiting_outcomes_neither_occupy_the_pool_nor_wait_for_a_pause(site: Site, port: int, tmp_path: Path) -> None:
     app = site.producer()

@@ -19,3 +19,5 @@ firewall_flows:
 # The receiver of tests/support/host_checks.py.
 alertmanager_webhook: http://127.0.0.1:21080/#ntfy
 host_checks_webhook: ""
+# The tests start the checks themselves. At the default interval, the timer would take CPU time from them.
+host_checks_interval: 3600

@@ -14,3 +14,5 @@ celery_app_secret_environment:
 celery_app_credentials:
   provider_password: a-password-19-chars
 celery_app_writable_paths: [/srv/uploads/pictures]
+# The tests start the checks themselves. At the default interval, the timer would take CPU time from them.
+host_checks_interval: 3600
