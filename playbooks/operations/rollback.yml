@@ -151,6 +151,7 @@
     - name: Drain the hosts that lack the release
       celery_platform.stack.celery_drain:
         state: drained
+        # The function `is_left_behind` recognises the start of this note.
         note: by a rollback to a release that this host lacks. Run deploy --keep-release before undrain
       when: inventory_hostname in __rollback_plan.drain | default([]) and __rollback_kept is not skipped and not __rollback_kept.drained
 

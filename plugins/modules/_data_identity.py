@@ -28,6 +28,7 @@ record: {description: The host's record., returned: always, type: dict}
 runs: {description: The runs in the audit log., returned: always, type: list}
 can_encrypt: {description: Whether C(age) is installed., returned: always, type: bool}
 drained: {description: Whether the host is drained., returned: always, type: bool}
+is_left_behind: {description: Whether a rollback has drained it., returned: always, type: bool}
 """
 
 import json
@@ -40,7 +41,7 @@ from ..module_utils.backups import data_identity
 from ..module_utils.host import audit_log
 from ..module_utils.host.checks_layout import SETTINGS
 from ..module_utils.host.deployment_record import MARKER, locked
-from ..module_utils.host.systemd_units import DRAINED, replace_file
+from ..module_utils.host.systemd_units import DRAINED, is_left_behind, replace_file
 from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.rabbitmq.cli import Rabbit, RabbitError, registered_names
 from ..module_utils.redis.client import SERVER, RedisError, connect
@@ -94,7 +95,7 @@ def main() -> None:
     if params["record"] and not module.check_mode:
         write_record(marker, params["record"])
     runs = audit_log.Store(params["directory"] or audit_log.DIRECTORY).history_with_purges() if params["history"] else []
-    host = {"can_encrypt": bool(shutil.which("age")), "drained": Path(DRAINED).exists()}
+    host = {"can_encrypt": bool(shutil.which("age")), "drained": Path(DRAINED).exists(), "is_left_behind": is_left_behind()}
     record = data_identity.read_record(marker + data_identity.RECORD_SUFFIX)
     module.exit_json(changed=False, live=live, record=record, runs=runs, **host)
 

@@ -14,6 +14,7 @@ author: Celery Platform
 
 RETURN = r"""
 drained: {description: Whether the host is drained., returned: success, type: bool}
+is_left_behind: {description: Whether a rollback has drained it., returned: success, type: bool}
 applications:
   description: By application, the ID of its C(current) release, and the IDs of the releases that were C(rolled_back).
   returned: success
@@ -26,7 +27,7 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
-from ..module_utils.host.systemd_units import DRAINED, Systemd, result_of
+from ..module_utils.host.systemd_units import DRAINED, Systemd, is_left_behind, result_of
 from ..module_utils.releases.deployed_revision import APPLICATIONS
 from ..module_utils.releases.release_history import ROLLED_BACK, History, release_id
 from ..module_utils.releases.revisions import RELEASE
@@ -40,7 +41,7 @@ def read(module: AnsibleModule) -> dict[str, Any]:
         records = History(str(top), str(release.parent), Systemd(module)).records
         rolled_back = [release_id(name) for name, record in records.items() if record.outcome == ROLLED_BACK]
         applications[top.name] = {"current": release_id(release.name), "rolled_back": rolled_back}
-    return {"changed": False, "drained": os.path.exists(DRAINED), "applications": applications}
+    return {"changed": False, "drained": os.path.exists(DRAINED), "is_left_behind": is_left_behind(), "applications": applications}
 
 
 def main() -> None:

@@ -26,7 +26,6 @@ def project(tmp_path):
     return project
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("strategy", ["mitogen_linear", *slow_cases("free", "host_pinned")])
 def test_playbook_runs_with_other_defaults(project, strategy):
     settings = "hash_behaviour = merge\ninject_facts_as_vars = false\nany_errors_fatal = true\ndisplay_traceback = always\n"

@@ -370,13 +370,14 @@ def test_commit_is_reported_and_marked_if_the_files_differ(tmp_path: Path, sourc
     assert reported() == f"{head}-dirty"
 
 
-def test_commit_is_marked_if_requirements_outside_the_source_differ(tmp_path: Path, source: Path) -> None:
-    write(tmp_path, {"pins.txt": REQUIREMENTS})
+@pytest.mark.parametrize("edited", ["pins.txt", "base.txt"])
+def test_commit_is_marked_if_requirements_outside_the_source_differ(tmp_path: Path, source: Path, edited: str) -> None:
+    write(tmp_path, {"pins.txt": "-r base.txt\n", "base.txt": REQUIREMENTS})
     commit(tmp_path)
     request = Request(source=source, requirements=source / "../pins.txt", runtime=REPOSITORY / "runtime", dest=tmp_path / "build")
     head = pack_release(request, print).commit
 
-    write(tmp_path, {"pins.txt": REQUIREMENTS + "six==1.17.0\n"})
+    write(tmp_path, {edited: REQUIREMENTS + "six==1.17.0\n"})
 
     assert pack_release(request, print).commit == f"{head}-dirty"
 

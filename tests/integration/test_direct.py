@@ -184,7 +184,6 @@ def test_exec_through_the_playbook_tolerates_an_idle_pipe_and_reports_late_input
     assert (done.returncode, b"cannot pass standard input" in done.stderr, site.outcomes()[-1]) == (status, True, "succeeded")
 
 
-@pytest.mark.slow
 def test_direct_path_and_playbook_show_the_same_history_including_former_hosts(site):
     for host in ("a", "b", "former"):
         site.mark(host, "d00000000001", departed=["former"])

@@ -67,7 +67,6 @@ def test_facts_of_other_plays_are_unchanged(project):
     project.run("ansible-playbook", "later.yml")
 
 
-@pytest.mark.slow
 def test_cached_facts_of_a_replaced_machine_are_not_used(project):
     project.write({"inventory/host_vars/one.yml": "redis_maxmemory: '{{ ansible_facts.memtotal_mb }}mb'"})
     facts = {"ansible_machine_id": "lost", "ansible_memtotal_mb": 1, "cacheable": True}

@@ -136,7 +136,6 @@ def test_awx_finds_a_ca_in_the_project(repository, monkeypatch):
     assert found(NEW) == found("", "Staging") == ("project/staging/pki", "")
 
 
-@pytest.mark.slow
 def test_next_ca_is_created_without_hosts_and_the_shared_ca_is_unchanged(tmp_path):
     project = Project(tmp_path)
     project.use_checkout()

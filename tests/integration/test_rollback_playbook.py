@@ -219,7 +219,6 @@ def test_rollback_drains_a_host_without_the_previous_release_unless_it_is_needed
     assert ("it is the last worker of video" in shown) == is_needed
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("commands", [["digest"], pytest.param(None, marks=pytest.mark.slow)])
 def test_new_host_records_the_commands_of_the_release_that_it_joins(tmp_path, commands):
     site = Site(tmp_path)

@@ -4,15 +4,19 @@ import subprocess
 from contextlib import nullcontext
 
 import pytest
+import yaml
+from ansible_collections.celery_platform.stack.plugins.module_utils.host import systemd_units
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.text import last_lines
 from ansible_collections.celery_platform.stack.plugins.module_utils.sources import repository
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import recover
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.history_effects import History
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.options import RefusedError
 
+from support import REPOSITORY
+
 TAKEN = 1_798_761_600
-NEW = {"drained": False, "applications": {}}
-DEPLOYED = {"drained": False, "applications": {"shop": {"current": "a"}}}
+NEW = {"applications": {}}
+DEPLOYED = {"applications": {"shop": {"current": "a"}}}
 
 
 @pytest.fixture
@@ -153,27 +157,33 @@ def test_backups_commit_is_refused_if_a_surviving_history_has_a_newer_release(so
 
 
 def test_newer_release_that_a_surviving_application_runs_does_not_prevent_the_recovery_of_another(source):
-    listings = {"a": NEW, "blog1": {"drained": False, "applications": {"blog": {"current": "b"}}}}
+    listings = {"a": NEW, "blog1": {"applications": {"blog": {"current": "b"}}}}
 
     planned = plan(*source, listings, runs=[run(AFTER, "a, b")], others=[{"name": "blog", "hosts": ["blog1"], "queues": []}])
 
     assert planned["versions"]["shop"]["version"][:12] == source[1]
 
 
-@pytest.mark.parametrize(
-    ("release", "runs", "is_kept"),
-    [("a", [], True), ("b", [], False), ("b", [run(AFTER, "b")], True), ("a", [run(AFTER, "b", "failed")], True)],
-)
-def test_drained_host_keeps_only_the_release_of_the_backup_or_of_a_later_run(source, release, runs, is_kept):
-    drained = {"drained": True, "applications": {"shop": {"current": release}}}
+@pytest.mark.parametrize(("is_left_behind", "built"), [(False, []), (True, ["shop"])])
+def test_drained_host_passes_on_its_release_unless_a_rollback_has_drained_it(source, is_left_behind, built):
+    drained = {"drained": True, "is_left_behind": is_left_behind, "applications": {"shop": {"current": "b"}}}
 
-    planned = plan(*source, {"lost": NEW, "drained": drained}, runs=runs)
+    assert plan(*source, {"lost": NEW, "drained": drained})["built"] == built
 
-    assert planned["built"] == ([] if is_kept else ["shop"])
+
+def test_note_of_the_rollback_playbook_is_recognised(tmp_path, monkeypatch):
+    tasks = yaml.safe_load((REPOSITORY / "playbooks/operations/rollback.yml").read_text())[-1]["tasks"]
+    (drain,) = filter(None, (task.get("celery_platform.stack.celery_drain") for task in tasks))
+    monkeypatch.setattr(systemd_units, "DRAINED", tmp_path / "mark")
+    assert not systemd_units.is_left_behind()
+
+    (tmp_path / "mark").write_text(f"# {drain['note']}\n")
+
+    assert systemd_units.is_left_behind()
 
 
 def test_release_that_was_rolled_back_after_the_backup_is_not_kept(source):
-    listings = {"lost": NEW, "drained": DEPLOYED | {"drained": True}}
+    listings = {"lost": NEW, "drained": DEPLOYED | {"is_left_behind": True}}
 
     with pytest.raises(RefusedError, match="tried the release earlier"):
         plan(*source, listings, runs=[run(AFTER, "earlier", operation="rollback")])

@@ -88,8 +88,8 @@ def test_overdue_periodic_task_is_made_up_only_if_all_beats_have_been_drained_si
     assert ("does not make them up: billing." in report["text"]) != is_made_up
 
 
-def test_backup_takes_the_release_from_a_host_that_is_not_drained():
-    answers = {host: {"live": {"redis": {"0": ""}}, "drained": host == "a"} for host in "ab"}
+def test_backup_takes_the_release_from_a_host_that_no_rollback_has_drained():
+    answers = {host: {"live": {"redis": {"0": ""}}, "drained": True, "is_left_behind": host == "a"} for host in "ab"}
     site = {"roles": {"a": MASTER}, "answers": answers, "groups": {"redis": ["a"], "celery_worker": ["a", "b"]}}
 
     assert backup.plan({}, **site, **STORAGE, applications=[{"name": "shop", "hosts": ["a", "b"]}])["applications"] == {"b": "shop"}

@@ -75,10 +75,16 @@ PROPERTIES = (
 
 def drained_note() -> str:
     """Return what a drained host was marked with: who drained it, and since when; '' if it is none."""
-    if not os.path.exists(DRAINED):
+    try:
+        with open(DRAINED, encoding="utf-8") as file:
+            return file.readline().removeprefix("#").strip()
+    except FileNotFoundError:
         return ""
-    with open(DRAINED, encoding="utf-8") as file:
-        return file.readline().removeprefix("#").strip()
+
+
+def is_left_behind() -> bool:
+    """Return whether a rollback has drained this host, which lacked the earlier release and so still has the rejected release."""
+    return drained_note().startswith("by a rollback ")
 
 
 def is_temporary_drain(note: str) -> bool:

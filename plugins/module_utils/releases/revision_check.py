@@ -170,7 +170,9 @@ class RevisionCheck:
                 history.set_outcome(name, "")
         finally:
             commit = self._module.params["commit"]
+            recorded = history.records[wanted].commit if wanted else ""
             # The files of the running release may have been committed since it was built. A recovery can rebuild only a clean commit.
-            if wanted and commit and (name or history.records[wanted].commit.endswith("-dirty")):
+            is_uncommitted = not recorded or recorded.endswith("-dirty")
+            if wanted and commit and (name or is_uncommitted):
                 history.records[wanted].commit = commit
             self._revisions.prune_releases(history)

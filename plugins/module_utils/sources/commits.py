@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
@@ -13,10 +14,10 @@ from .repository import git
 DIGITS = 12
 
 
-def commit_of(source: Path, files: list[Path], requirements: Path | None = None) -> str:
+def commit_of(source: Path, files: list[Path], requirements: Iterable[Path] = ()) -> str:
     """Return the abbreviated commit of a directory, with `-dirty` if the files differ from it; '' if the commit has none of the files.
 
-    The file `requirements` is compared too if the commit has it, because it determines the release without always being packed.
+    The files in `requirements` are compared too if the commit has them, because they determine the release even if they are not packed.
     """
     try:
         commit = git(source, "rev-parse", "--verify", "--quiet", "HEAD")[0].strip()
@@ -44,7 +45,7 @@ def commit_of(source: Path, files: list[Path], requirements: Path | None = None)
         all(map(os.path.lexists, tracked))
         and _differ_only_by_conversion(source, differing, tracked, algorithm)
         and all(_is_at_commit(submodule, tracked[submodule], files) for submodule in submodules)
-        and not (requirements and _is_edited(requirements, commit, algorithm))
+        and not any(_is_edited(path, commit, algorithm) for path in requirements)
     )
     if is_clean:
         return commit[:DIGITS]

@@ -250,7 +250,9 @@ def _describe(request: Request, application: Application, vendored: Path | None)
     name = release_id
     if vendored and any(vendored.iterdir()):
         name += f"-{vendored.name}"
-    commit = commits.commit_of(request.source, application.files, request.requirements) if application.files else ""
+    origins = {request.source / line.origin.rpartition(":")[0] for line in application.lines}
+    unpacked = filter(Path.is_file, {request.requirements, *origins}.difference(application.files))
+    commit = commits.commit_of(request.source, application.files, unpacked) if application.files else ""
     is_installed = archive.requires_source(application.lines) or (request.install and builders(request.source) is not None)
     return PackedRelease(
         id=release_id,

@@ -32,10 +32,10 @@ def application_hosts(
 ) -> dict[str, list[str]]:
     """Return the hosts of each application that have answered, its beats first.
 
-    Among beats and among workers, drained hosts come last, because they may have a release that was rolled back.
+    A host that a rollback has drained comes last, because it has the rejected release.
     """
     usable = [host for host in dict.fromkeys([*beats, *workers]) if "live" in answers.get(host, {})]
-    usable.sort(key=lambda host: (host not in beats, bool(answers[host].get("drained"))))
+    usable.sort(key=lambda host: bool(answers[host].get("is_left_behind")))
     return {application["name"]: [host for host in usable if host in application["hosts"]] for application in applications}
 
 

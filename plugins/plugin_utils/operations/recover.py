@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -107,22 +107,6 @@ def _check_complete(options: Facts, file: str, manifest: Facts) -> None:
         )
 
 
-def _survivors(name: str, listings: Mapping[str, Facts], wanted: Collection[str]) -> list[str]:
-    """Return the hosts whose release an application can keep.
-
-    A rollback drains a host that lacks the earlier release. A drained host therefore counts only if it has one of the `wanted` releases,
-    or if those are unknown.
-    """
-    survivors = []
-    for host, listing in listings.items():
-        if name not in listing["applications"]:
-            continue
-        is_outdated = listing["drained"] and wanted and listing["applications"][name]["current"] not in wanted
-        if not is_outdated:
-            survivors.append(host)
-    return survivors
-
-
 def plan(
     options: Facts,
     *,
@@ -162,19 +146,17 @@ def plan(
     _check_newest(options, file, recorded, now)
     _check_complete(options, file, manifest)
     taken = manifest.get("time") or backup_time(file)
-    running = {found["current"] for listing in listings.values() for found in listing["applications"].values()}
-    saved = {described["release"] for described in manifest.get("applications", {}).values() if described.get("release")}
-    history = History(histories, taken)
-    recent = history.last_releases(len(applications))
-    newer_release = ", ".join(sorted(recent - saved - running))
-    wanted = recent if history.has_run("rollback") else recent | saved
+    usable = {host: {} if listing.get("is_left_behind") else listing["applications"] for host, listing in listings.items()}
+    running = {found["current"] for releases in usable.values() for found in releases.values()}
+    saved = {described.get("release") for described in manifest.get("applications", {}).values()}
+    newer_release = ", ".join(sorted(History(histories, taken).last_releases(len(applications)) - saved - running))
     age = f", taken {duration(now - taken)} ago" if taken else ""
     lines = [f"The key opens the backup {file}{age}.", *(manifest_lines(manifest) if manifest else ())]
     lines += _check_queues(options, decrypted, applications)
     built, versions = [], {}
     for application in applications:
         name, hosts = application["name"], [host for host in application["hosts"] if host in workers]
-        survivors = _survivors(name, {host: listings[host] for host in hosts}, wanted)
+        survivors = [host for host in hosts if name in usable[host]]
         version = {}
         if hosts and newer_release and not (survivors or options["from_source"]):
             # Do not choose the backup's commit silently, because the waiting tasks and the database may need the newer code.
