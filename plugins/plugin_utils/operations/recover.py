@@ -146,7 +146,9 @@ def plan(
     _check_newest(options, file, recorded, now)
     _check_complete(options, file, manifest)
     taken = manifest.get("time") or backup_time(file)
-    usable = {host: {} if listing.get("is_left_behind") else listing["applications"] for host, listing in listings.items()}
+    usable: dict[str, Facts] = {
+        host: {} if listing.get("is_left_behind") else listing["applications"] for host, listing in listings.items()
+    }
     running = {found["current"] for releases in usable.values() for found in releases.values()}
     saved = {described.get("release") for described in manifest.get("applications", {}).values()}
     newer_release = ", ".join(sorted(History(histories, taken).last_releases(len(applications)) - saved - running))
