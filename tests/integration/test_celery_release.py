@@ -370,9 +370,10 @@ def test_commit_is_reported_and_marked_if_the_files_differ(tmp_path: Path, sourc
     assert reported() == f"{head}-dirty"
 
 
-@pytest.mark.parametrize("edited", ["pins.txt", "base.txt"])
+@pytest.mark.parametrize("edited", ["pins.txt", "base.txt", "linked.txt"])
 def test_commit_is_marked_if_requirements_outside_the_source_differ(tmp_path: Path, source: Path, edited: str) -> None:
-    write(tmp_path, {"pins.txt": "-r base.txt\n", "base.txt": REQUIREMENTS})
+    write(tmp_path, {"pins.txt": "-r base.txt\n-r link.txt\n", "base.txt": REQUIREMENTS, "linked.txt": "idna==3.10\n"})
+    (tmp_path / "link.txt").symlink_to("linked.txt")
     commit(tmp_path)
     request = Request(source=source, requirements=source / "../pins.txt", runtime=REPOSITORY / "runtime", dest=tmp_path / "build")
     head = pack_release(request, print).commit

@@ -171,6 +171,10 @@ def test_drained_host_passes_on_its_release_unless_a_rollback_has_drained_it(sou
     assert plan(*source, {"lost": NEW, "drained": drained})["built"] == built
 
 
+def test_rehearsal_builds_the_release_although_a_host_is_left_behind(source):
+    assert plan(*source, {"a": DEPLOYED, "b": DEPLOYED | {"is_left_behind": True}}, check=True)["built"] == ["shop"]
+
+
 def test_note_of_the_rollback_playbook_is_recognised(tmp_path, monkeypatch):
     tasks = yaml.safe_load((REPOSITORY / "playbooks/operations/rollback.yml").read_text())[-1]["tasks"]
     (drain,) = filter(None, (task.get("celery_platform.stack.celery_drain") for task in tasks))

@@ -95,6 +95,20 @@ def test_backup_takes_the_release_from_a_host_that_no_rollback_has_drained():
     assert backup.plan({}, **site, **STORAGE, applications=[{"name": "shop", "hosts": ["a", "b"]}])["applications"] == {"b": "shop"}
 
 
+def test_backup_names_no_commit_if_only_a_host_that_a_rollback_has_drained_answers():
+    site = {"roles": {"a": MASTER}, "groups": {"redis": ["a"], "celery_worker": ["a", "lost"]}}
+    site["answers"] = {"a": {"live": {"redis": {"0": ""}}, "is_left_behind": True}}
+    applications = [{"name": "shop", "hosts": ["a", "lost"]}]
+    planned = backup.plan({}, **site, **STORAGE, applications=applications)
+    saved = {"broker": "redis", "commit": "rejected", "release": "b", "pauses": {}, "runs": {}}
+    results = {"redis": {"a": {"saved": {}}}, "rabbitmq": {}, "redis_path": ""}
+    results["described"] = {"a": {"described": saved, "problems": [], "parts": {}, "saved": {}}}
+
+    manifest = backup.combine({}, planned=planned, data={}, applications=applications, **results)["manifest"]
+
+    assert manifest["applications"]["shop"] == saved | {"commit": "", "release": ""}
+
+
 def test_beat_outside_the_inventory_does_not_count_as_drained():
     site = {"roles": {"a": MASTER}, "answers": {"a": {"drained": True}}, "groups": {"redis": ["a"], "celery_worker": ["a"]}}
 

@@ -171,8 +171,8 @@ class RevisionCheck:
         finally:
             commit = self._module.params["commit"]
             recorded = history.records[wanted].commit if wanted else ""
-            # The files of the running release may have been committed since it was built. A recovery can rebuild only a clean commit.
+            # The files of an existing release may have been committed since it was built. A recovery can rebuild only a clean commit.
             is_uncommitted = not recorded or recorded.endswith("-dirty")
-            if wanted and commit and (name or is_uncommitted):
+            if wanted and commit and is_uncommitted:
                 history.records[wanted].commit = commit
             self._revisions.prune_releases(history)

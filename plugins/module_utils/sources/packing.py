@@ -251,7 +251,8 @@ def _describe(request: Request, application: Application, vendored: Path | None)
     if vendored and any(vendored.iterdir()):
         name += f"-{vendored.name}"
     origins = {request.source / line.origin.rpartition(":")[0] for line in application.lines}
-    unpacked = filter(Path.is_file, {request.requirements, *origins}.difference(application.files))
+    requirements = {path.resolve() for path in (request.requirements, *origins) if path.is_file()}
+    unpacked = requirements.difference(application.files)
     commit = commits.commit_of(request.source, application.files, unpacked) if application.files else ""
     is_installed = archive.requires_source(application.lines) or (request.install and builders(request.source) is not None)
     return PackedRelease(

@@ -84,6 +84,7 @@ def plan(
         `redis`, `rabbitmq`: the host that saves each broker; empty if the deployment has no such broker.
         `applications`: each application by the host that describes it.
         `drained_beats`: the applications whose beat hosts are all drained.
+        `left_behind`: the hosts whose release a rollback has rejected, so that the backup must not name it.
         `time`, `deployment` and `path`: the identity of the backup.
         `location`: its place for the hosts' record; empty if it must not be recorded, and `warning` then says why.
         `check_text`: the report in check mode.
@@ -108,6 +109,7 @@ def plan(
     return sources | {
         "applications": {found[0]: name for name, found in hosts.items() if found},
         "drained_beats": [] if is_automatic else drained_beats,
+        "left_behind": [host for host, answer in answers.items() if answer.get("is_left_behind")],
         "time": int(now),
         "deployment": deployment,
         "path": f"{folder}/{file_name(int(now), deployment)}",
@@ -156,7 +158,9 @@ def combine(
         results.append((hosts[name], result))
         problems += result["problems"]
         if result["described"]:
-            manifest["applications"][name] = result["described"]
+            manifest["applications"][name] = dict(result["described"])
+            if hosts[name] in planned["left_behind"]:
+                manifest["applications"][name] |= {"commit": "", "release": ""}
             if not planned[broker := result["described"]["broker"]]:
                 manifest["omitted"].append(f"the tasks of {name}, because others run its {TITLES[broker]}")
     parts: dict[str, dict[str, str]] = {}

@@ -171,7 +171,8 @@ def plan(
         if hosts and not options["from_source"] and (check or not survivors):
             version = _saved_version(name, sources[hosts[0]], manifest)
         # On intact hosts, the preflight of a rehearsal checks the build that a total loss would need.
-        if hosts and (not survivors or (check and survivors == hosts)):
+        is_intact = all(name in listings[host]["applications"] for host in hosts)
+        if hosts and (not survivors or (check and is_intact)):
             built.append(name)
             versions[name] = version
         code = f"the backup's commit {version['version'][:12]}" if version else "the code in celery_app_source"

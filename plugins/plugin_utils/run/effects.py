@@ -259,7 +259,7 @@ def application_facts(module: str, call: Call) -> dict[str, Any]:
         return {}
     facts = {"name": arguments["application"], "release": result["release"], "is_new_revision": result["new_revision"]}
     facts |= {"earlier_release": result["running"]["release"], "earlier_commit": result["running"]["commit"]}
-    # An existing release keeps the commit of its first build, so the argument applies only to a new release.
+    # An existing release keeps its first clean commit, so the argument applies only to a new release.
     if commit := result["commit"] or (result["new_release"] and arguments.get("commit")):
         facts["commit"] = commit
     if "because" in result:
